@@ -40,7 +40,7 @@ impl Link {
     }
 
     pub(crate) async fn begin(&mut self) -> sqlx::Result<Session<'_>> {
-        self.session().await?.begin().await
+        self.session().await?.begin(INDEX_PLANS).await
     }
 
     /// Runs a statement without parameters in one round trip.
@@ -64,8 +64,13 @@ impl Link {
 impl<'a> Session<'a> {
     /// Begins a transaction on a connection of the pool.
     pub(crate) async fn pooled(database: &'a Database) -> sqlx::Result<Self> {
+        Self::pooled_with(database, INDEX_PLANS).await
+    }
+
+    /// Does the same with other settings for the planner, which a single insert can leave empty.
+    pub(crate) async fn pooled_with(database: &'a Database, plans: &str) -> sqlx::Result<Self> {
         let source = Source::Pool(Some(database.pool().acquire().await?));
-        Self { database, source, is_open: true }.begin().await
+        Self { database, source, is_open: true }.begin(plans).await
     }
 
     pub(crate) fn connection(&mut self) -> &mut PgConnection {
@@ -96,14 +101,14 @@ impl<'a> Session<'a> {
         sqlx::query_scalar(self.database.sql(statement))
     }
 
-    async fn begin(mut self) -> sqlx::Result<Self> {
+    async fn begin(mut self, plans: &str) -> sqlx::Result<Self> {
         // The timeouts free the locks of a process that is suspended within a transaction.
         let limit = (self.database.config().lease / 2).as_millis();
         let begin = format!(
             "begin isolation level read committed;
              set local idle_in_transaction_session_timeout = {limit};
              set local statement_timeout = {limit};
-             {INDEX_PLANS}; {DURABLE}"
+             {plans}; {DURABLE}"
         );
         sqlx::raw_sql(AssertSqlSafe(begin)).execute(self.connection()).await?;
         Ok(self)

@@ -133,7 +133,7 @@ impl Workflows {
     pub async fn submit(&self, name: &str, id: &str, input: impl Value) -> Result<Handle, Error> {
         let submission = self.prepare(name, id, input)?;
         let transaction = async {
-            let mut tx = Session::pooled(self.database()).await?;
+            let mut tx = Session::pooled_with(self.database(), "").await?;
             let verdict = self.insert(tx.connection(), &submission).await?;
             tx.commit().await?;
             Ok(verdict)

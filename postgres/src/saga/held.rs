@@ -90,6 +90,10 @@ impl Held {
         }
     }
 
+    pub(super) fn has_fresh_turn(&self, now: Instant) -> bool {
+        self.saga.is_turning() && !self.counts_turn && now < self.launched_at + TURN_WAIT_MAX
+    }
+
     pub(super) fn next_attempt(&self) -> Option<Instant> {
         Some(self.saga.next_attempt()?.max(self.busy_until))
     }

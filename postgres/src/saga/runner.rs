@@ -15,7 +15,7 @@ use quorate_transactions::saga::Failure;
 use quorate_transactions::saga::flow::{Clock, Reply};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, timeout, timeout_at};
 
 use super::attempt::Attempt;
 use super::held::Held;
@@ -100,6 +100,7 @@ impl Runner {
         let mut failures = 0_u32;
         loop {
             self.prepare();
+            self.await_turns().await;
             if self.has_stopped() {
                 event!(info, "sagas stopped", schema = database.config().schema);
                 return database.end_problem(self.owner);
@@ -143,6 +144,18 @@ impl Runner {
             for held in self.held.values_mut() {
                 held.advance(now, &self.context);
             }
+        }
+    }
+
+    /// Lets short turns end before the next write. Each step would otherwise take two rounds.
+    async fn await_turns(&mut self) {
+        let end = tokio::time::Instant::now() + TURN_PAUSE_MAX;
+        while self.held.values().any(|held| held.has_fresh_turn(self.now()))
+            && tokio::time::Instant::now() < end
+            && let Ok(Some(message)) = timeout_at(end, self.inbox.recv()).await
+        {
+            self.handle(message);
+            self.prepare();
         }
     }
 
@@ -334,5 +347,8 @@ const COMMAND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause between two searches for sagas without a definition.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The time by which running turns may delay a round.
+const TURN_PAUSE_MAX: Duration = Duration::from_millis(2);
 
 const ERROR_PAUSE_MAX: Duration = Duration::from_secs(1);
