@@ -101,6 +101,7 @@ pub(crate) enum Input {
 /// The suspended function, with the code of its steps. A core only passes it from task to task. It
 /// follows from the history, so it is no part of the state, and all memories are equal.
 #[derive(Clone, Default)]
+#[cfg_attr(not(feature = "workflow"), expect(dead_code, reason = "only that module reads it"))]
 pub(crate) struct Memory(pub(crate) Arc<AssertUnwindSafe<OnceLock<Box<dyn Any + Send + Sync>>>>);
 
 /// Why a signal was not stored.
