@@ -18,7 +18,7 @@ pub(super) struct Scans {
     failures: u32,
     /// The branches of the last scan that the log does not know. Most are about to end.
     unknown: BTreeSet<Xid>,
-    /// Those of `unknown` that the scan before has listed too.
+    /// The unknown branches that the previous scan has listed too.
     pub(super) orphans: BTreeSet<Xid>,
     sweeping: BTreeSet<Xid>,
     pub(super) failed_sweeps: BTreeMap<Xid, Problem>,
