@@ -73,7 +73,11 @@ impl Member {
     }
 
     fn complete(&mut self, now: Instant, task: &Task, result: Result<(), StepError>) {
+        // An answer from before a restart carries the code and the state of the dead process.
+        let own = self.calls.iter().map(|(_, running)| running).find(|running| *running == task);
+        let task = &own.unwrap_or(task).clone();
         self.calls.retain(|(_, running)| running != task);
+
         let Some(executor) = &mut self.executor else { return };
         // The answer may be late or repeated.
         _ = match &self.function {
