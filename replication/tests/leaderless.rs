@@ -6,6 +6,7 @@ mod deletions;
 mod disks;
 mod hosted;
 mod limits;
+mod model;
 mod old_copies;
 mod pruning;
 mod repairs;

@@ -201,6 +201,7 @@ impl Store {
         let page = self.running.with(move |core, _, _| match core.status().condition {
             Condition::Refilling => Err(Refused::Refilling.into()),
             Condition::Outdated => Err(Refused::Outdated.into()),
+            Condition::NoMember => Err(Refused::NoMember.into()),
             Condition::Complete => {
                 let page = core.iter(after.as_deref()).take(limit);
                 Ok(page.map(|(key, found)| (key, found.values)).collect())

@@ -7,6 +7,7 @@ use std::fmt;
 
 use quorate_core::Bytes;
 
+use super::Scan;
 use super::item::{Item, ItemId, Text};
 use super::range::{CHILDREN, Range};
 
@@ -90,9 +91,44 @@ pub(super) enum Body {
     Forget {
         tombstones: Vec<ItemId>,
     },
+    /// The sender has durably copied its keys for the move of the session's layout.
+    Copied,
+    /// The sender can decode scans. Release 0.1.1 takes this for an old `Flushed`, and ignores it.
+    KnowsScans,
+    Scan(Box<ScanQuestion>),
+    /// Answers `Scan` once the listed items are durable.
+    Scanned(Box<ScanAnswer>),
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct ScanQuestion {
+    pub(super) number: u64,
+    pub(super) scan: Scan,
+    /// The items that the sender has in this range.
+    pub(super) digests: Vec<u64>,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct ScanAnswer {
+    pub(super) number: u64,
+    /// Set if the sender's page was full before the end of the range.
+    pub(super) boundary: Option<Bytes>,
+    /// The digests of the question that are not in the sender's page.
+    pub(super) lacking: Vec<u64>,
+    /// The items of the page that are not in the question.
+    pub(super) items: Vec<Item>,
 }
 
 impl Body {
+    pub(super) fn items(&self) -> &[Item] {
+        match self {
+            Self::Got { item, .. } => item.as_slice(),
+            Self::Put { item, .. } | Self::Item(item) => std::slice::from_ref(item),
+            Self::Scanned(answer) => &answer.items,
+            _ => &[],
+        }
+    }
+
     /// Returns an upper bound of the encoded length.
     pub(super) fn size(&self) -> usize {
         let payload = match self {
@@ -105,6 +141,12 @@ impl Body {
             Self::Check { tombstones, .. }
             | Self::Checked { lacking: tombstones, .. }
             | Self::Forget { tombstones } => tombstones.len() * 16,
+            Self::Scan(question) => question.scan.bytes() + question.digests.len() * 8,
+            Self::Scanned(answer) => {
+                let items = answer.items.iter().map(|item| LENGTH_BYTES + item.bytes().len());
+                let boundary = answer.boundary.as_ref().map_or(0, Bytes::len);
+                boundary + answer.lacking.len() * 8 + items.sum::<usize>()
+            }
             _ => 0,
         };
         HEADER_BYTES + payload
@@ -132,12 +174,21 @@ impl fmt::Display for Body {
             Self::Flush { .. } => f.write_str("Flush"),
             Self::Flushed { .. } => f.write_str("Flushed"),
             Self::Forget { tombstones } => write!(f, "Forget tombstones={}", tombstones.len()),
+            Self::Copied => f.write_str("Copied"),
+            Self::KnowsScans => f.write_str("KnowsScans"),
+            Self::Scan(question) => write!(f, "Scan except={}", question.digests.len()),
+            Self::Scanned(answer) => {
+                write!(f, "Scanned items={} lacking={}", answer.items.len(), answer.lacking.len())
+            }
         }
     }
 }
 
 /// An upper bound for the fixed fields: the kind, a number or range, a digest and a length.
 pub(super) const HEADER_BYTES: usize = 32;
+
+/// An upper bound for the encoded length of an item.
+const LENGTH_BYTES: usize = 5;
 
 /// The maximum number of digests in a `Want`. They take as many bytes as a full `Sums`.
 pub(super) const DIGESTS_MAX: usize = 64;

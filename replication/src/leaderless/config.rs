@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::NodeId;
+use quorate_core::{NodeId, SplitMix64};
 
+use super::peer_set::MEMBERS_MAX;
 use super::{ConfigError, Refused};
 
 /// The settings of one replica. Start from [`Config::new`] and change individual fields.
@@ -16,10 +17,14 @@ use super::{ConfigError, Refused};
 pub struct Config {
     /// The id of this replica.
     pub id: NodeId,
-    /// All replicas, including this one: at most 64. The set never changes. To move to another set,
-    /// stop the writers, list the keys at every replica, and copy each key into a new store with a
-    /// quorum read.
+    /// The founders of the store: at most 64. They hold every key until a [`Layout`](super::Layout)
+    /// says otherwise. The set also names the store, so it is the same at all nodes and never
+    /// changes.
     pub replicas: BTreeSet<NodeId>,
+    /// Makes an empty log wait for a layout above version 0 that lists this node. Nodes other than
+    /// the founders need this at each start. A sole founder needs it once others have joined, or it
+    /// would serve from a new disk until they reach it. Default: `false`.
+    pub is_joining: bool,
     /// The time after which a request fails. It must cover two round trips, two syncs, and the
     /// transfer of the siblings of one key. Default: 2 s.
     pub request_timeout: Duration,
@@ -77,6 +82,7 @@ impl Config {
         Self {
             id,
             replicas: replicas.into_iter().collect(),
+            is_joining: false,
             request_timeout: Duration::from_secs(2),
             exchange_interval: Duration::from_secs(10),
             tombstone_age: Duration::from_secs(3600),
@@ -100,8 +106,10 @@ impl Config {
         let times = Duration::from_millis(1)..=Duration::from_secs(86_400);
         let item_bytes = self.max_value_bytes.saturating_mul(self.max_siblings);
 
-        require(self.replicas.contains(&self.id), "replicas", "add this replica's id")?;
-        require(self.replicas.len() <= REPLICAS_MAX, "replicas", "use at most 64")?;
+        let is_known = self.replicas.contains(&self.id) || self.is_joining;
+        require(is_known, "replicas", "add this replica's id")?;
+        require(!self.replicas.is_empty(), "replicas", "list the founders")?;
+        require(self.replicas.len() <= MEMBERS_MAX, "replicas", "use at most 64")?;
         require(times.contains(&self.request_timeout), "request_timeout", "use 1 ms to 1 day")?;
         require(times.contains(&self.exchange_interval), "exchange_interval", "use 1 ms to 1 day")?;
         require(self.max_key_bytes <= KEY_BYTES_MAX, "max_key_bytes", "use at most 64 KiB")?;
@@ -109,6 +117,11 @@ impl Config {
         require(item_bytes <= 64 << 20, "max_value_bytes", "use at most 64 MiB / `max_siblings`")?;
         require(self.max_requests > 0, "max_requests", "use at least 1")?;
         require(self.max_pending_bytes >= 1 << 10, "max_pending_bytes", "use at least 1 KiB")
+    }
+
+    /// Returns the number by which replicas tell their store from others.
+    pub(super) fn replicas_hash(&self) -> u64 {
+        self.replicas.iter().fold(0, |hash, id| SplitMix64::new(hash ^ id.0).next_u64())
     }
 
     pub(crate) fn check_sizes(&self, key: &[u8], value: Option<&[u8]>) -> Result<(), Refused> {
@@ -139,6 +152,7 @@ quorate_core::serde_settings! {
         tombstone_age: Duration,
     }
     plain {
+        is_joining: bool,
         max_key_bytes: usize,
         max_value_bytes: usize,
         max_store_bytes: u64,
@@ -151,8 +165,5 @@ quorate_core::serde_settings! {
     }
     skipped { max_replaced_writers }
 }
-
-/// Sets of peers are stored as 64-bit masks.
-const REPLICAS_MAX: usize = 64;
 
 const KEY_BYTES_MAX: usize = 64 << 10;

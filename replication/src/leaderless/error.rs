@@ -32,6 +32,45 @@ pub enum ConfigError {
     Corrupt,
 }
 
+/// Why a placement or a layout was not changed.
+#[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
+#[non_exhaustive]
+pub enum LayoutError {
+    /// One prefix begins with the other. A new layout has a space with the empty prefix.
+    #[error("the space overlaps another: use another prefix, or drop the other space first")]
+    Overlap,
+    /// A range is missing, or has no replica that is a member.
+    #[error(
+        "some keys would have no replica: begin at the empty key, and give each range a member"
+    )]
+    NoReplicas,
+    /// A range has a replica that is not a node of its placement.
+    #[error("{node} is a replica of a range: add it to the nodes of the placement")]
+    UnknownNode {
+        /// The replica.
+        node: NodeId,
+    },
+    /// The target of a move lacks a space, or has a new one.
+    #[error("the target has other spaces than the layout: use `create_space` or `drop_space`")]
+    OtherSpaces,
+    /// Both placements together have too many nodes.
+    #[error("the store would have {members} members: use at most {max}")]
+    TooManyMembers {
+        /// Their number.
+        members: usize,
+        /// The limit.
+        max: usize,
+    },
+    /// A placement has too many spaces or ranges.
+    #[error("the placement has {bytes} bytes, and may have {max}: use fewer spaces or ranges")]
+    TooLarge {
+        /// Its encoded length.
+        bytes: usize,
+        /// The limit.
+        max: usize,
+    },
+}
+
 /// Why a request was refused. It has written nothing.
 #[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
@@ -109,12 +148,18 @@ pub enum Refused {
     /// start within 10 s.
     #[error("the part is held back because its directory is empty: see its status for what to do")]
     Held,
-    /// The store is a part of a host that is not one of its replicas.
-    #[error(
-        "this host is not among the part's members, which are fixed: use a member, and give a new \
-         machine the id of the one that it replaces"
-    )]
+    /// The node has not been added to the store yet, or has been removed.
+    #[error("this node is not among the members of the store: use a member, or add this node")]
     NoMember,
+    /// The node's layout places the key elsewhere, or has no space for it.
+    #[error("this node does not hold the key: ask one of its replicas in the newest layout")]
+    NotReplica,
+    /// A higher ballot has been prepared, or the ballot is not for this node, run and key.
+    #[error("the ballot is no longer valid: prepare again after a random pause")]
+    Preempted,
+    /// The key of a `prepare` or an `accept` has an ordinary value.
+    #[error("the key has an ordinary value: use a key of its own for Paxos")]
+    NoRegister,
 }
 
 /// Why a request has failed. [`Certainty::is_definite`] tells whether nothing was written.
@@ -137,6 +182,9 @@ pub enum Failed {
     /// A hosted store has stopped, before or during the request.
     #[error("the replica has stopped: start it again; a write may still take effect")]
     Stopped,
+    /// An [`accept`](super::Store::accept) was interrupted, usually by a higher ballot.
+    #[error("the proposal was interrupted, and may still be chosen: prepare again to find out")]
+    Contended,
 }
 
 impl Certainty for Refused {
@@ -145,7 +193,16 @@ impl Certainty for Refused {
     }
 
     fn is_permanent(&self) -> bool {
-        !matches!(self, Self::Full | Self::DiskFull | Self::Refilling | Self::Outdated | Self::Held)
+        !matches!(
+            self,
+            Self::Full
+                | Self::DiskFull
+                | Self::Refilling
+                | Self::Outdated
+                | Self::Held
+                | Self::NotReplica
+                | Self::Preempted
+        )
     }
 }
 

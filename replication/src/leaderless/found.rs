@@ -6,8 +6,8 @@ use bytes::{Buf as _, BufMut as _};
 use quorate_clocks::VersionVector;
 use quorate_core::{Bytes, BytesMut, DecodeError, SplitMix64, Wire};
 
-use super::Refused;
 use super::item::{Item, Text};
+use super::{Ballot, Page, Refused};
 
 /// The values of a key, after a read or a write.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -18,6 +18,11 @@ pub struct Found {
     pub values: Vec<Bytes>,
     /// The context for a write that replaces **all** of these values.
     pub seen: Context,
+    /// The result of a [`scan`](super::Store::scan), and `None` for other requests.
+    pub page: Option<Box<Page>>,
+    /// The result of a [`prepare`](super::Store::prepare) or an `accept`, and `None` for other
+    /// requests.
+    pub ballot: Option<Ballot>,
 }
 
 /// The versions of one key that a caller has seen. The default has seen none.
@@ -44,6 +49,8 @@ impl Found {
         Self {
             values: siblings.values().filter_map(|value| value.0.clone()).collect(),
             seen: Context { checksum: checksum(item.position, &versions), versions },
+            page: None,
+            ballot: None,
         }
     }
 
@@ -103,6 +110,12 @@ impl Wire for Context {
 
 impl fmt::Display for Found {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(page) = &self.page {
+            let entries = page.entries.iter().map(|(key, found)| format!("{}={found}", Text(key)));
+            let rest = page.next.as_ref().map(|_| "..".to_owned());
+            return write!(f, "page [{}]", entries.chain(rest).collect::<Vec<_>>().join(" "));
+        }
+
         let values: Vec<_> = self.values.iter().map(|value| Text(value).to_string()).collect();
         write!(f, "[{}]", values.join(" "))
     }

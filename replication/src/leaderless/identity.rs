@@ -7,13 +7,14 @@
 //! the current run (since the last start).
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use bytes::{Buf as _, BufMut as _};
 use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
 
-use super::Condition;
 use super::item::take_flag;
 use super::message::{put_list, take_list};
+use super::{Condition, Layout};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Identity {
@@ -27,6 +28,10 @@ pub(super) struct Identity {
     /// The greatest known epoch of each replica, including this one.
     pub(super) epochs: BTreeMap<NodeId, u64>,
     pub(super) evidence: Evidence,
+    /// The version of the layout that this replica has adopted.
+    pub(super) layout_version: u64,
+    /// The version of the last move whose keys are all on this disk.
+    pub(super) copied_version: u64,
 }
 
 /// The state needed to detect a rollback and to recover from it.
@@ -35,7 +40,7 @@ pub(super) struct Evidence {
     /// The peers that have not checked this disk since the last start.
     pub(super) unmet: BTreeMap<NodeId, Unmet>,
     /// The peer that revealed a rollback. It is set during the quarantine, while the disk may still
-    /// hold values that have since been deleted.
+    /// hold values that have since been deleted. The own id means that a layout revealed it.
     pub(super) witness: Option<NodeId>,
     /// The writers that this replica has used since the restore. Empty once the rebuild has ended.
     pub(super) new_writers: Vec<u64>,
@@ -53,7 +58,7 @@ pub(super) struct Unmet {
 impl Identity {
     /// Marks all peers as unmet. Peers that were already unmet keep their older entry.
     pub(super) fn begin_run(&mut self) {
-        let epoch = self.epochs[&self.id];
+        let epoch = self.own_epoch();
         for peer in self.epochs.keys().filter(|peer| **peer != self.id) {
             self.evidence.unmet.entry(*peer).or_insert(Unmet { epoch, writers: Vec::new() });
         }
@@ -61,7 +66,12 @@ impl Identity {
 
     /// Begins a rebuild. Peers may remember higher epochs of the previous disk, so accept any.
     pub(super) fn begin_rebuild(&mut self) {
+        if self.condition == Condition::NoMember {
+            return;
+        }
+
         self.condition = Condition::Refilling;
+        self.copied_version = 0;
         for unmet in self.evidence.unmet.values_mut() {
             unmet.epoch = ANY_EPOCH;
         }
@@ -69,6 +79,11 @@ impl Identity {
 
     /// Records a rollback that `witness` has revealed, and begins the quarantine and the rebuild.
     pub(super) fn handle_rollback(&mut self, witness: NodeId) {
+        // A node that is no member drops all its keys before it takes part again.
+        if self.condition == Condition::NoMember {
+            return;
+        }
+
         // The restore happened after the witness last checked this disk. Writers used since that
         // check count as new, and their values are kept.
         if let Some(unmet) = self.evidence.unmet.get(&witness) {
@@ -80,6 +95,42 @@ impl Identity {
         self.evidence.witness = Some(witness);
         self.begin_run();
         self.begin_rebuild();
+    }
+
+    /// Changes the peers to those of `layout`, coming from the version `former`.
+    pub(super) fn adopt(&mut self, layout: &Layout, former: u64) {
+        self.layout_version = layout.version();
+        let id = self.id;
+        let has_stayed =
+            layout.is_member_since(id, former) && self.condition != Condition::NoMember;
+        let writers = self.unchecked_writers();
+
+        // Two nodes forget each other's epochs when either of them leaves.
+        let is_known = |node: &NodeId| has_stayed && layout.is_member_since(*node, former);
+        self.epochs.retain(|node, _| *node == id || is_known(node));
+        self.evidence.unmet.retain(|node, _| is_known(node));
+        if !has_stayed {
+            self.evidence = Evidence::default();
+            self.condition = Condition::Refilling;
+        }
+        if !layout.is_member(id) {
+            self.condition = Condition::NoMember;
+            return;
+        }
+
+        // A new peer that knows any epoch of a complete disk has seen a later state of it.
+        let epoch = if self.condition == Condition::Complete { 0 } else { ANY_EPOCH };
+        for node in layout.members() {
+            if let Entry::Vacant(entry) = self.epochs.entry(node) {
+                entry.insert(0);
+                self.evidence.unmet.insert(node, Unmet { epoch, writers: writers.clone() });
+            }
+        }
+
+        if self.has_missed_move(layout) {
+            self.evidence.new_writers = writers;
+            self.handle_rollback(id);
+        }
     }
 
     /// Records for each unmet peer that the current writer id has been used. Returns whether the
@@ -95,14 +146,36 @@ impl Identity {
         has_changed
     }
 
+    pub(super) fn own_epoch(&self) -> u64 {
+        self.epochs.get(&self.id).copied().unwrap_or(0)
+    }
+
+    /// Returns whether `layout` reveals a rollback. No move finishes without the report of each
+    /// member, so this disk has lost what it had copied.
+    pub(super) fn has_missed_move(&self, layout: &Layout) -> bool {
+        self.condition == Condition::Complete && self.copied_version < layout.copied_version
+    }
+
     /// Returns an estimate of the encoded length.
     pub(super) fn size(&self) -> usize {
         let writers: usize = self.evidence.unmet.values().map(|unmet| unmet.writers.len()).sum();
         USUAL_BYTES + size_of::<u64>() * (writers + self.evidence.new_writers.len())
     }
+
+    /// Returns the current writer id, and those used since any peer last checked this disk.
+    pub(super) fn unchecked_writers(&self) -> Vec<u64> {
+        let peers = self.epochs.keys().filter(|peer| **peer != self.id);
+        let lists = peers.map(|peer| match self.evidence.unmet.get(peer) {
+            Some(unmet) => unmet.writers.as_slice(),
+            None => &[],
+        });
+        let mut writers = lists.min_by_key(|list| list.len()).unwrap_or_default().to_vec();
+        add_writer(&mut writers, self.writer);
+        writers
+    }
 }
 
-/// Omits `evidence`, which `Record` appends only if it is not empty.
+/// Omits `evidence` and the versions, which `Record` appends only if they are in use.
 impl Wire for Identity {
     fn encode(&self, out: &mut BytesMut) {
         varint::put(self.id.0, out);
@@ -110,6 +183,7 @@ impl Wire for Identity {
             Condition::Refilling => 0,
             Condition::Complete => 1,
             Condition::Outdated => 2,
+            Condition::NoMember => 3,
         });
         self.writer.encode(out);
         varint::put(self.floor, out);
@@ -127,6 +201,7 @@ impl Wire for Identity {
             0 => Condition::Refilling,
             1 => Condition::Complete,
             2 => Condition::Outdated,
+            3 => Condition::NoMember,
             found => return Err(DecodeError::UnknownKind { field: "condition", found }),
         };
         let writer = u64::decode(input)?;
@@ -140,7 +215,16 @@ impl Wire for Identity {
             }
             epochs.insert(replica, varint::take("epoch", input)?);
         }
-        Ok(Self { id, condition, writer, floor, epochs, evidence: Evidence::default() })
+        Ok(Self {
+            id,
+            condition,
+            writer,
+            floor,
+            epochs,
+            evidence: Evidence::default(),
+            layout_version: 0,
+            copied_version: 0,
+        })
     }
 }
 

@@ -18,13 +18,15 @@ use self::receiver::Receiver;
 use self::sender::Sender;
 use super::Config;
 use super::body::Body;
+use super::layout::LayoutId;
 use super::message::{Kind, Message};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Link {
     random: SplitMix64,
-    /// A hash of the replica set. Peers with a different set are rejected.
+    /// A hash of the founders. Peers with other founders or another layout are rejected.
     replicas_hash: u64,
+    layout: LayoutId,
     /// All timers of a link are fractions of this timeout.
     request_timeout: Duration,
     /// This end's nonce for the next session.
@@ -52,11 +54,11 @@ struct Nonces {
 pub(super) struct Invalid;
 
 impl Link {
-    pub(super) fn new(config: &Config, seed: u64, now: Instant) -> Self {
+    pub(super) fn new(config: &Config, layout: LayoutId, seed: u64, now: Instant) -> Self {
         let mut random = SplitMix64::new(seed);
-        let ids = config.replicas.iter();
         Self {
-            replicas_hash: ids.fold(0, |hash, id| SplitMix64::new(hash ^ id.0).next_u64()),
+            replicas_hash: config.replicas_hash(),
+            layout,
             request_timeout: config.request_timeout,
             offer: random.next_u64(),
             random,
@@ -81,9 +83,9 @@ impl Link {
         let reply = |local, kind| Ok(Some(Message { from: local, to: from, read: 0, kind }));
 
         match kind {
-            Kind::Open { replicas_hash } if replicas_hash != self.replicas_hash => {
-                return Err(Invalid);
-            }
+            Kind::Open { .. } if kind != self.open() => return Err(Invalid),
+            // The store handles all layouts but those of other founders.
+            Kind::Layout { .. } => return Err(Invalid),
             // The `Open` may be a delayed duplicate, so make an offer but keep the current session.
             Kind::Open { .. } => return reply(self.offer, Kind::Opened),
             // The peer has restarted.
@@ -145,8 +147,7 @@ impl Link {
                 return None;
             }
             self.schedule_retry(now);
-            let kind = Kind::Open { replicas_hash: self.replicas_hash };
-            return Some(Message { from: self.offer, to: 0, read: 0, kind });
+            return Some(Message { from: self.offer, to: 0, read: 0, kind: self.open() });
         };
 
         let kind = if let Some(segment) = self.sender.poll_segment(now) {
@@ -178,6 +179,10 @@ impl Link {
         self.retry_at.into_iter().chain(self.ack_at).min()
     }
 
+    const fn open(&self) -> Kind {
+        Kind::Open { replicas_hash: self.replicas_hash, layout: self.layout }
+    }
+
     fn handle_in_session(
         &mut self,
         now: Instant,
@@ -195,7 +200,7 @@ impl Link {
                 has_progress |= self.sender.note_losses(number, &missing);
             }
             // These carry nothing but the acknowledgment that was handled above.
-            Kind::Open { .. } | Kind::Opened | Kind::Unknown | Kind::Ack => {}
+            Kind::Open { .. } | Kind::Layout { .. } | Kind::Opened | Kind::Unknown | Kind::Ack => {}
         }
 
         // The peer is responding, so reset the backoff.
@@ -244,7 +249,8 @@ mod tests {
     /// Replicas of different versions compare this hash.
     #[test]
     fn the_hash_of_the_replicas_never_changes() {
-        let link = Link::new(&Config::new(NodeId(1), [1, 2].map(NodeId)), 0, Instant::default());
+        let config = Config::new(NodeId(1), [1, 2].map(NodeId));
+        let link = Link::new(&config, LayoutId::default(), 0, Instant::default());
         assert_eq!(link.replicas_hash, 0xbcd9_dbb4_9673_066b);
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Log {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Live {
-    /// The hash of the item's key. Unused for the identity record.
+    /// The hash of the item's key. Unused for the identity and the layout.
     pub(super) position: u64,
     /// The first write of the record, or 0 if the record was replayed at the start.
     pub(super) write: WriteId,

@@ -2,14 +2,18 @@
 //! the *bodies* of `body.rs`, which are the requests and responses of the store.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _};
 use quorate_core::{Bytes, BytesMut, DecodeError, Wire, varint};
 
+use super::Layout;
 use super::body::{Body, HEADER_BYTES};
 use super::item::take_flag;
+use super::layout::LayoutId;
 
-/// A message between the replicas of a [`Store`](super::Store), of at most 33 KiB.
+/// A message between the replicas of a [`Store`](super::Store), of at most 33 KiB. Only a
+/// message with a [`Layout`] can be larger, up to 1 MiB.
 ///
 /// ```text
 /// format (1), session number of the sender (8) and of the receiver (8), segments read, kind:
@@ -17,6 +21,8 @@ use super::item::take_flag;
 /// 2 Opened                                 6 Report   number, list of missing segments (8)
 /// 3 Unknown                                7 bodies   sequence, list of bodies
 /// 4 Ack                                    8 part     sequence, is last (1), length, bytes
+/// 9 Open     as 1, then the version of a layout above 0, and its XXH3 (8)
+/// 10 Layout  hash of the replicas (8), layout
 ///
 /// bodies:
 /// 1 Known    epoch                         9 Want     range, list of digests (8)
@@ -27,6 +33,10 @@ use super::item::take_flag;
 /// 6 Stored   number                       14 Flush    number
 /// 7 Compare  range, sum (8)               15 Flushed  number
 /// 8 Sums     range, bitmap (8), sums (8)  16 Forget   list of tombstones
+/// 17 Copied
+/// 18 Scan    number, start, 0|1 end, is reversed (1), limit, list of digests (8)
+/// 19 Scanned number, 0|1 boundary, list of digests (8), list of items
+/// KnowsScans is a Flushed with the highest number
 /// ```
 ///
 /// Numbers are varints, or little-endian where a size is given. Lists, keys and items begin with
@@ -45,9 +55,15 @@ pub struct Message {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Kind {
-    /// Asks for a session.
+    /// Asks for a session, which needs equal founders and equal layouts.
     Open {
         replicas_hash: u64,
+        layout: LayoutId,
+    },
+    /// Answers an `Open` that has an older layout.
+    Layout {
+        replicas_hash: u64,
+        layout: Arc<Layout>,
     },
     /// Answers `Open` with the sender's nonce.
     Opened,
@@ -81,6 +97,20 @@ pub(super) enum Segment {
     },
 }
 
+impl Message {
+    pub(super) const fn without_session(kind: Kind) -> Self {
+        Self { from: 0, to: 0, read: 0, kind }
+    }
+
+    /// Returns the `Unknown` that ends the sender's session, if this message belongs to one.
+    pub(super) const fn rejection(&self) -> Option<Self> {
+        match self.kind {
+            Kind::Open { .. } | Kind::Layout { .. } | Kind::Opened | Kind::Unknown => None,
+            _ => Some(Self { from: self.to, to: self.from, read: 0, kind: Kind::Unknown }),
+        }
+    }
+}
+
 impl Segment {
     pub(super) fn size(&self) -> usize {
         match self {
@@ -98,9 +128,20 @@ impl Wire for Message {
         varint::put(self.read, out);
 
         match &self.kind {
-            Kind::Open { replicas_hash } => {
+            Kind::Open { replicas_hash, layout } if layout.version == 0 => {
                 out.put_u8(1);
                 replicas_hash.encode(out);
+            }
+            Kind::Open { replicas_hash, layout } => {
+                out.put_u8(9);
+                replicas_hash.encode(out);
+                varint::put(layout.version, out);
+                layout.digest.encode(out);
+            }
+            Kind::Layout { replicas_hash, layout } => {
+                out.put_u8(10);
+                replicas_hash.encode(out);
+                layout.encode(out);
             }
             Kind::Opened => out.put_u8(2),
             Kind::Unknown => out.put_u8(3),
@@ -141,7 +182,7 @@ impl Wire for Message {
         let read = number(input)?;
 
         let kind = match input.try_get_u8()? {
-            1 => Kind::Open { replicas_hash: u64::decode(input)? },
+            1 => Kind::Open { replicas_hash: u64::decode(input)?, layout: LayoutId::default() },
             2 => Kind::Opened,
             3 => Kind::Unknown,
             4 => Kind::Ack,
@@ -155,6 +196,11 @@ impl Wire for Message {
                 sequence: number(input)?,
                 segment: Segment::Part { is_last: take_flag(input)?, bytes: Bytes::decode(input)? },
             },
+            9 => Kind::Open { replicas_hash: u64::decode(input)?, layout: take_layout_id(input)? },
+            10 => Kind::Layout {
+                replicas_hash: u64::decode(input)?,
+                layout: Arc::new(Layout::decode(input)?),
+            },
             found => return Err(DecodeError::UnknownKind { field: "message", found }),
         };
         Ok(Self { from, to, read, kind })
@@ -164,7 +210,9 @@ impl Wire for Message {
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.kind {
-            Kind::Open { .. } => f.write_str("Open"),
+            Kind::Open { layout, .. } if layout.version == 0 => f.write_str("Open"),
+            Kind::Open { layout, .. } => write!(f, "Open layout={}", layout.version),
+            Kind::Layout { layout, .. } => write!(f, "Layout {}", layout.version()),
             Kind::Opened => f.write_str("Opened"),
             Kind::Unknown => f.write_str("Unknown session"),
             Kind::Ack => f.write_str("Ack"),
@@ -175,6 +223,14 @@ impl fmt::Display for Message {
             }
             Kind::Segment { segment, .. } => write!(f, "Part of {} bytes", segment.size()),
         }
+    }
+}
+
+fn take_layout_id(input: &mut Bytes) -> Result<LayoutId, DecodeError> {
+    match varint::take("version", input)? {
+        // Layout 0 is written as kind 1.
+        0 => Err(DecodeError::OutOfRange { field: "version", found: 0 }),
+        version => Ok(LayoutId { version, digest: u64::decode(input)? }),
     }
 }
 

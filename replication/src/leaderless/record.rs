@@ -2,19 +2,23 @@
 //! metadata in them, and `item.rs` the items.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _};
 use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
 
+use super::Layout;
 use super::identity::{Evidence, Identity};
 use super::item::{Item, ItemId, take_flag};
+use super::message::{put_list, take_list};
+use super::peer_set::MEMBERS_MAX;
 
 /// A record of a [`Store`](super::Store), of at most 2 MiB and a few bytes.
 ///
 /// ```text
 /// format (1), kind, and its fields:
-/// 1 identity   id, condition (0 refilling, 1 complete, 2 outdated), writer (8), floor,
-///              count, then the id and the epoch of each replica, ascending
+/// 1 identity   id, condition (0 refilling, 1 complete, 2 outdated, 3 no member), writer (8),
+///              floor, count, then the id and the epoch of each replica, ascending
 /// 2 item       length, item
 /// 3 part       offset in the item, whether it is the last part (1), length, bytes
 /// 4 forgotten  position (8), digest (8)
@@ -22,10 +26,15 @@ use super::item::{Item, ItemId, take_flag};
 /// 6 part       as 3, of an item that is set aside
 /// 7 discarded  as 4, of an item that was set aside
 /// 8 rollback   id of the peer that has seen a later state
+/// 9 identity   the fields of kind 5, version of the layout, version of the last copied move
+/// 10 layout    count, ids of the founders (8), version of the former layout, a `Layout`
 ///
 /// writers      count, names (8)
 /// item         length of the key, key, a DvvSet of values
 /// value        0 if deleted | 1, length, bytes
+/// register     bytes of a value for Paxos: "pax", format (1), promise,
+///              0 | 1, promise, sequence, length, bytes
+/// promise      round (8), writer (8)
 /// witness      0 | 1, id of the peer that revealed a rollback
 /// unmet peer   id, an epoch of this replica, writers
 /// position     XXH3 of the key        digest  XXH3 of the item, with the position as the seed
@@ -53,6 +62,13 @@ pub(super) enum Change {
     RolledBack {
         witness: NodeId,
     },
+    /// A layout was adopted, which dropped the earlier items that it made invalid. In a record that
+    /// compaction has repeated, `former` is the version of `layout`.
+    Layout {
+        founders: Vec<u64>,
+        former: u64,
+        layout: Arc<Layout>,
+    },
 }
 
 /// One of the two tables of a replica.
@@ -78,6 +94,13 @@ impl Wire for Record {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(FORMAT);
         match &self.0 {
+            Change::Identity(identity) if identity.layout_version > 0 => {
+                out.put_u8(9);
+                identity.encode(out);
+                identity.evidence.encode(out);
+                varint::put(identity.layout_version, out);
+                varint::put(identity.copied_version, out);
+            }
             Change::Identity(identity) if identity.evidence == Evidence::default() => {
                 out.put_u8(1);
                 identity.encode(out);
@@ -105,6 +128,12 @@ impl Wire for Record {
                 out.put_u8(8);
                 varint::put(witness.0, out);
             }
+            Change::Layout { founders, former, layout } => {
+                out.put_u8(10);
+                put_list(founders, out);
+                varint::put(*former, out);
+                layout.encode(out);
+            }
         }
     }
 
@@ -123,6 +152,12 @@ impl Wire for Record {
             6 => take_part(Area::SetAside, input)?,
             7 => Change::Forgotten(Area::SetAside, ItemId::decode(input)?),
             8 => Change::RolledBack { witness: NodeId(varint::take("witness", input)?) },
+            9 => take_identity_with_versions(input)?,
+            10 => Change::Layout {
+                founders: take_list(MEMBERS_MAX, input)?,
+                former: varint::take("version", input)?,
+                layout: Arc::new(Layout::decode(input)?),
+            },
             found => return Err(DecodeError::UnknownKind { field: "record", found }),
         }))
     }
@@ -144,6 +179,9 @@ impl fmt::Display for Record {
             Change::Forgotten(Area::Served, _) => f.write_str("forgotten"),
             Change::Forgotten(Area::SetAside, _) => f.write_str("discarded"),
             Change::RolledBack { witness } => write!(f, "went back witness={witness}"),
+            Change::Layout { former, layout, .. } => {
+                write!(f, "layout {} former={former}", layout.version())
+            }
         }
     }
 }
@@ -163,6 +201,18 @@ fn take_identity_with_evidence(input: &mut Bytes) -> Result<Change, DecodeError>
     // Empty evidence is written as kind 1, and each record must have exactly one encoding.
     if identity.evidence == Evidence::default() {
         return Err(DecodeError::Mismatch { field: "evidence" });
+    }
+    Ok(Change::Identity(identity))
+}
+
+fn take_identity_with_versions(input: &mut Bytes) -> Result<Change, DecodeError> {
+    let mut identity = Identity::decode(input)?;
+    identity.evidence = Evidence::decode(input)?;
+    identity.layout_version = varint::take("version", input)?;
+    identity.copied_version = varint::take("version", input)?;
+    // Layout 0 is written as kind 1 or 5.
+    if identity.layout_version == 0 {
+        return Err(DecodeError::OutOfRange { field: "version", found: 0 });
     }
     Ok(Change::Identity(identity))
 }

@@ -17,9 +17,14 @@ pub struct Status {
     /// The peers that cannot contribute to a quorum: they are rebuilding or outdated, or have not
     /// acknowledged a message for most of the request timeout.
     pub absent: BTreeSet<NodeId>,
+    /// The [version](super::Layout::version) of the layout.
+    pub layout: u64,
+    /// The members that have yet to copy their keys, and empty if nothing moves. No member can
+    /// finish while another is `absent`.
+    pub uncopied: BTreeSet<NodeId>,
     /// The keys that have a value.
     pub keys: usize,
-    /// The deleted keys. They stay while any replica or link is down.
+    /// The deleted keys. They stay while any member or link is down, and during a move.
     pub tombstones: usize,
     /// The keys with values that are [set aside](super::Store::set_aside).
     pub set_aside: usize,
@@ -46,6 +51,9 @@ pub enum Condition {
     /// stays inactive until the driver does, or until it starts with an empty log or with
     /// [`has_lost_records`](super::Config::has_lost_records).
     Outdated,
+    /// The layout does not list this node, which therefore refuses all requests. A removed node
+    /// keeps its keys until it is added again.
+    NoMember,
 }
 
 /// The counters of a replica, since its start.
@@ -64,6 +72,8 @@ pub struct Stats {
     pub exchanges: u64,
     /// The items that these exchanges have received.
     pub exchanged_keys: u64,
+    /// The size of these items.
+    pub exchanged_bytes: u64,
     /// The deleted keys that were dropped.
     pub tombstones_removed: u64,
     /// The segments that were lost, and sent again.
@@ -85,9 +95,13 @@ impl fmt::Display for Status {
             Condition::Refilling => write!(f, "refilling, waits for {}", list(awaited))?,
             Condition::Complete => f.write_str("complete")?,
             Condition::Outdated => f.write_str("outdated, takes no part")?,
+            Condition::NoMember => f.write_str("no member")?,
         }
         if *condition == Condition::Complete && !absent.is_empty() {
             write!(f, ", gets no answers from {}", list(absent))?;
+        }
+        if !self.uncopied.is_empty() {
+            write!(f, ", a move waits for {}", list(&self.uncopied))?;
         }
         if self.set_aside > 0 {
             write!(f, ", has set aside {} keys of an old copy", self.set_aside)?;
@@ -103,6 +117,7 @@ impl fmt::Display for Condition {
             Self::Refilling => "refilling",
             Self::Complete => "complete",
             Self::Outdated => "outdated",
+            Self::NoMember => "no member",
         })
     }
 }

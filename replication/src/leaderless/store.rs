@@ -1,7 +1,9 @@
-//! The core of a leaderless replica. This file has the public commands and the driver's entry
+//! The core of a leaderless replica. This file has the basic commands and the driver's entry
 //! points, and the submodules implement the protocol:
 //!
-//! - `requests`: quorum reads and writes, and read repair.
+//! - `requests`: quorum reads and writes, and read repair. `quorum` counts their copies.
+//! - `scans` and `rounds`: ordered reads, and Paxos on a key.
+//! - `moves`: adopting layouts, and copying keys to new replicas.
 //! - `versions`: creating and merging versions, which `local` persists.
 //! - `sessions`: dispatching messages. `peer` has the queues and hints for each peer.
 //! - `exchange`: anti-entropy.
@@ -11,10 +13,14 @@
 mod epochs;
 mod exchange;
 mod local;
+mod moves;
 mod peer;
 mod pruning;
 mod quarantine;
+mod quorum;
 mod requests;
+mod rounds;
+mod scans;
 mod sessions;
 mod sweep;
 mod versions;
@@ -32,14 +38,14 @@ use self::peer::Peer;
 use self::pruning::Pruned;
 use self::quarantine::Quarantine;
 use self::requests::Requests;
+use self::scans::Scans;
 use self::sweep::Sweep;
 use self::versions::Write;
 use super::item::{self, Value};
-use super::link::Link;
-use super::range::Range;
 use super::record::Area;
 use super::{
-    Condition, Config, ConfigError, Context, Failed, Found, Message, Record, Refused, Stats, Status,
+    Condition, Config, ConfigError, Context, Failed, Found, Message, Record, Refused, Scan, Stats,
+    Status,
 };
 use crate::Copies;
 
@@ -58,6 +64,7 @@ use crate::Copies;
 /// - A replica with a new disk counts toward quorums only after it has copied from all others.
 /// - No version is created twice, even if two runs start from the same disk.
 /// - A tombstone is dropped only when no disk and no open session has a value that it deleted.
+/// - Both ends of a session have the same durable layout.
 ///
 /// # Examples
 ///
@@ -92,10 +99,13 @@ pub struct Store {
     /// Sorted by id. The submodules refer to a peer by its position here, the `peer_index`.
     peers: Vec<Peer>,
     requests: Requests,
+    scans: Scans,
     sweep: Sweep,
     pruned: Pruned,
     quarantine: Quarantine,
     epoch: OwnEpoch,
+    /// The write that makes the keys of the last move durable.
+    copied_write: WriteId,
     random: SplitMix64,
     /// When the next anti-entropy exchange begins.
     exchange_at: Instant,
@@ -122,19 +132,19 @@ impl Store {
         config.check()?;
         let local = Local::restore(config, records, now)?;
         let config = &local.config;
-        let epoch = local.identity.epochs[&config.id];
+        let epoch = local.identity.own_epoch();
 
         let mut random = SplitMix64::new(seed);
         // Mix in the local state and the time, in case the caller reuses a seed.
-        for number in [config.id.0, epoch, local.table.sum(Range::WHOLE), now.as_nanos()] {
+        let sum = local.table.range(..).map(|item| item.digest).fold(0, u64::wrapping_add);
+        for number in [config.id.0, epoch, sum, now.as_nanos()] {
             random = SplitMix64::new(random.next_u64() ^ number);
         }
 
-        let others = config.replicas.iter().filter(|id| **id != config.id);
-        let peers = others.map(|id| Peer::new(*id, Link::new(config, random.next_u64(), now)));
         let mut store = Self {
-            peers: peers.collect(),
+            peers: Vec::new(),
             requests: Requests::default(),
+            scans: Scans::default(),
             sweep: Sweep::default(),
             pruned: Pruned::default(),
             quarantine: Quarantine::default(),
@@ -144,19 +154,23 @@ impl Store {
                 has_changes: false,
                 has_later_changes: false,
             },
+            copied_write: WriteId(0),
             random,
             exchange_at: now + config.exchange_interval,
             last_compared: 0,
             local,
         };
+        store.connect_peers();
 
         // The disk may have been rolled back, so the previous writer id may have higher counters
         // than the log shows.
         store.rename_writer();
         if store.local.is_quarantined() && !store.is_outdated() {
+            store.local.stats.rollbacks += 1;
             store.begin_quarantine();
         }
         store.end_rebuild_if_copied();
+        store.continue_move();
         store.local.compact();
         Ok(store)
     }
@@ -268,6 +282,15 @@ impl Store {
             .map(|item| (item.shared_key(), Found::of(Some(item))))
     }
 
+    /// Like [`peek`](Self::peek), for all keys with a value in the range and the order of `scan`.
+    /// Its limit is ignored.
+    pub fn peek_range<'a>(&'a self, scan: &Scan) -> impl Iterator<Item = (Bytes, Found)> + use<'a> {
+        let items = self.local.table.scan(scan).map(|slot| &slot.item);
+        items
+            .filter(|item| !item.is_tombstone)
+            .map(|item| (item.shared_key(), Found::of(Some(item))))
+    }
+
     /// Returns the hash that orders `key`, for merging the pages of several replicas.
     #[must_use]
     pub fn position(key: &[u8]) -> u64 {
@@ -284,11 +307,13 @@ impl Store {
             condition,
             awaited: self.peers.iter().filter(is_awaited).map(|peer| peer.id).collect(),
             absent: self.peers.iter().filter(|peer| peer.is_absent()).map(|peer| peer.id).collect(),
+            layout: self.local.layout.version(),
+            uncopied: self.uncopied(),
             keys: table.items - table.tombstones.len(),
             tombstones: table.tombstones.len(),
             set_aside: if self.local.is_complete() { self.local.set_aside.items } else { 0 },
             hints: self.peers.iter().map(Peer::unconfirmed_writes).sum(),
-            requests: self.requests.len(),
+            requests: self.requests.len() + self.scans.len(),
             bytes: table.bytes,
         }
     }
@@ -322,11 +347,17 @@ impl Protocol for Store {
 
     fn handle_message(&mut self, now: Instant, from: NodeId, message: Message) {
         self.update_clock(now);
-        match self.peers.binary_search_by_key(&from, |peer| peer.id) {
-            // An outdated replica must not spread its rolled-back data.
-            Ok(_) if self.is_outdated() => {}
-            Ok(index) => self.receive(index, message),
-            Err(_) => self.local.stats.ignored_messages += 1,
+        // An outdated replica must not spread its rolled-back data.
+        if self.is_outdated() {
+            return;
+        }
+
+        let is_handled = self.exchange_layouts(from, &message);
+        if !is_handled {
+            match self.peers.binary_search_by_key(&from, |peer| peer.id) {
+                Ok(index) => self.receive(index, message),
+                Err(_) => self.reject_unknown_node(from, &message),
+            }
         }
     }
 
@@ -338,6 +369,7 @@ impl Protocol for Store {
             peer.release(write);
         }
         self.finish_synced();
+        self.finish_synced_scans();
 
         // The sync has made room for more incoming items. Start at a random peer, so that a busy
         // one cannot starve the others when the disk is slow.
@@ -370,6 +402,9 @@ impl Protocol for Store {
         }
 
         self.expire_requests();
+        self.expire_scans();
+        // The source of a move may have stalled.
+        self.continue_move();
         if self.exchange_at <= now {
             self.exchange_at = now + self.local.config.exchange_interval;
             self.end_interval();
@@ -393,6 +428,7 @@ impl Protocol for Store {
             return None;
         }
         let links = self.peers.iter().filter_map(|peer| peer.link.deadline());
-        links.chain(self.requests.deadline()).chain([self.exchange_at]).min()
+        let requests = self.requests.deadline().into_iter().chain(self.scans.deadline());
+        links.chain(requests).chain([self.exchange_at]).min()
     }
 }

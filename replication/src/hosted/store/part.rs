@@ -65,6 +65,7 @@ impl Family<leaderless::Store, Callers> for StorePart {
         match store.condition {
             Condition::Refilling => status.set_unready(Refused::Refilling.to_string()),
             Condition::Outdated => status.set_unready(Refused::Outdated.to_string()),
+            Condition::NoMember => status.set_unready(Refused::NoMember.to_string()),
             Condition::Complete => status.require_majority(),
         }
     }

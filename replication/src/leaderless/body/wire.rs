@@ -3,10 +3,11 @@
 use bytes::{Buf as _, BufMut as _};
 use quorate_core::{Bytes, BytesMut, DecodeError, Wire, varint};
 
-use super::{Body, DIGESTS_MAX, TOMBSTONES_MAX};
+use super::{Body, DIGESTS_MAX, ScanAnswer, ScanQuestion, TOMBSTONES_MAX};
 use crate::leaderless::item::{Item, take_flag};
 use crate::leaderless::message::{put_list, take_list};
 use crate::leaderless::range::{CHILDREN, Range};
+use crate::leaderless::scan::{PAGE_KEYS_MAX, Scan};
 
 impl Wire for Body {
     fn encode(&self, out: &mut BytesMut) {
@@ -65,6 +66,15 @@ impl Wire for Body {
                 out.put_u8(16);
                 put_list(tombstones, out);
             }
+            Self::KnowsScans => put_numbered(15, u64::MAX, out),
+            Self::Copied => out.put_u8(17),
+            Self::Scan(question) => put_scan(question, out),
+            Self::Scanned(answer) => {
+                put_numbered(19, answer.number, out);
+                put_list(answer.boundary.as_slice(), out);
+                put_list(&answer.lacking, out);
+                put_list(&answer.items, out);
+            }
         }
     }
 
@@ -96,8 +106,19 @@ impl Wire for Body {
             12 => Self::Check { number: number(input)?, tombstones: tombstones(input)? },
             13 => Self::Checked { number: number(input)?, lacking: tombstones(input)? },
             14 => Self::Flush { number: number(input)? },
-            15 => Self::Flushed { number: number(input)? },
+            15 => match number(input)? {
+                u64::MAX => Self::KnowsScans,
+                number => Self::Flushed { number },
+            },
             16 => Self::Forget { tombstones: tombstones(input)? },
+            17 => Self::Copied,
+            18 => Self::Scan(Box::new(take_scan(input)?)),
+            19 => Self::Scanned(Box::new(ScanAnswer {
+                number: number(input)?,
+                boundary: take_list(1, input)?.pop(),
+                lacking: take_list(PAGE_KEYS_MAX, input)?,
+                items: take_list(PAGE_KEYS_MAX, input)?,
+            })),
             found => return Err(DecodeError::UnknownKind { field: "body", found }),
         })
     }
@@ -111,6 +132,27 @@ fn put_numbered(kind: u8, number: u64, out: &mut BytesMut) {
 fn put_ranged(kind: u8, range: Range, out: &mut BytesMut) {
     out.put_u8(kind);
     range.encode(out);
+}
+
+fn put_scan(ScanQuestion { number, scan, digests }: &ScanQuestion, out: &mut BytesMut) {
+    put_numbered(18, *number, out);
+    scan.start.encode(out);
+    put_list(scan.end.as_slice(), out);
+    out.put_u8(u8::from(scan.is_reversed));
+    varint::put(scan.limit as u64, out);
+    put_list(digests, out);
+}
+
+fn take_scan(input: &mut Bytes) -> Result<ScanQuestion, DecodeError> {
+    let number = varint::take("number", input)?;
+    let start = Bytes::decode(input)?;
+    let end = take_list(1, input)?.pop();
+    let is_reversed = take_flag(input)?;
+    let found = varint::take("limit", input)?;
+    let limit = found.try_into().map_err(|_| DecodeError::OutOfRange { field: "limit", found })?;
+
+    let scan = Scan { start, end, is_reversed, limit };
+    Ok(ScanQuestion { number, scan, digests: take_list(PAGE_KEYS_MAX, input)? })
 }
 
 /// Writes a bitmap in which bit `i` is set if `sums[i]` is not 0, followed by those sums.

@@ -66,7 +66,7 @@ impl Store {
     /// Stops serving, because `witness` has shown that the disk was rolled back or cloned.
     #[doc(hidden)]
     pub fn become_outdated(&mut self, witness: NodeId) {
-        if !self.is_outdated() {
+        if !self.is_outdated() && self.local.identity.condition != Condition::NoMember {
             self.local.identity.handle_rollback(witness);
             self.set_condition(Condition::Outdated);
             self.local.write_identity();
@@ -85,6 +85,7 @@ impl Store {
         // Peers count this replica toward quorums until their session with it ends.
         self.close_sessions();
         self.interrupt_requests();
+        self.local.stats.rollbacks += 1;
         self.begin_quarantine();
     }
 
@@ -98,33 +99,45 @@ impl Store {
         if is_complete && former != Stage::Complete {
             peer.session.stage = Stage::Complete;
             peer.session.requests = self.requests.ids();
+            peer.session.requests.extend(self.scans.ids());
         }
 
         // The handshake is complete. Resume the work that was waiting for this peer.
         if former == Stage::Verified {
             peer.session.stage = peer.session.stage.max(Stage::Rebuilding);
             if !self.local.is_complete() && !self.local.is_quarantined() && !peer.is_copied {
-                peer.begin_walk(&self.local);
+                // A joining node has nothing to rebuild, because requests also need the current
+                // replicas. It only has to learn that no member has finished the move.
+                if self.local.layout.current().nodes().contains(&self.local.config.id) {
+                    peer.begin_walk(&self.local);
+                } else {
+                    peer.is_copied = true;
+                }
             }
             self.flush(peer_index);
         }
         self.continue_quarantine();
+        self.end_rebuild_if_copied();
+        self.continue_move();
     }
 
     /// Completes a rebuild once every peer has been copied. A quorum is not enough, because any
     /// single peer may hold the last copy of an acknowledged write.
     pub(super) fn end_rebuild_if_copied(&mut self) {
-        let is_rebuilding = self.local.identity.condition == Condition::Refilling;
+        let is_rebuilding =
+            self.local.identity.condition == Condition::Refilling && !self.local.lacks_layout();
         if !is_rebuilding || !self.peers.iter().all(|peer| peer.is_copied) {
             return;
         }
 
         self.discard_rebuilt();
         self.local.identity.evidence.new_writers.clear();
+        self.local.identity.copied_version = self.local.layout.copied_version;
         self.rename_writer();
         self.set_condition(Condition::Complete);
         self.raise_epoch();
         self.begin_waiting();
+        self.restart_scans();
     }
 
     /// Raises the epoch if the exchange interval had changes, so that their loss can be detected.
@@ -146,7 +159,7 @@ impl Store {
     }
 
     pub(super) fn epoch_of(&self, id: NodeId) -> u64 {
-        self.local.identity.epochs[&id]
+        self.local.identity.epochs.get(&id).copied().unwrap_or(0)
     }
 
     /// Switches to a new writer id for the versions that this replica creates.
@@ -183,6 +196,9 @@ impl Store {
             peer.session.is_epoch_due = false;
             let body = Body::Epoch { epoch, is_complete: self.local.is_complete() };
             peer.send_after(&self.local, self.epoch.write, body);
+            if self.local.has_copied() {
+                peer.send_after(&self.local, self.epoch.write, Body::Copied);
+            }
         }
     }
 

@@ -25,6 +25,8 @@ pub(super) struct Walk {
     differences: Vec<Difference>,
     /// The ranges whose answer is outstanding.
     asked: BTreeSet<Range>,
+    /// Whether both nodes were complete at the beginning.
+    counts_for_move: bool,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -48,12 +50,18 @@ pub(super) struct Supply {
 impl Peer {
     pub(super) fn begin_walk(&mut self, local: &Local) {
         let range = Range::WHOLE;
-        self.session.walk = Some(Walk { differences: Vec::new(), asked: [range].into() });
-        self.send(Body::Compare { range, sum: local.table.sum(range) });
+        let counts_for_move = local.is_complete() && self.session.stage == Stage::Complete;
+        self.session.walk =
+            Some(Walk { differences: Vec::new(), asked: [range].into(), counts_for_move });
+        self.send(Body::Compare { range, sum: local.table.sum(self.index, range) });
+    }
+
+    pub(super) fn may_begin_walk(&self) -> bool {
+        self.session.stage == Stage::Complete && self.session.walk.is_none()
     }
 
     pub(super) fn handle_compare(&mut self, local: &Local, range: Range, sum: u64) {
-        let sums = local.table.child_sums(range);
+        let sums = local.table.child_sums(self.index, range);
         if sums.into_iter().fold(0, u64::wrapping_add) == sum {
             self.send(Body::Done { range, lacking: Vec::new() });
         } else {
@@ -74,11 +82,10 @@ impl Peer {
     /// Supplies the items at the next position. Returns `false` if no `Want` is pending.
     pub(super) fn supply(&mut self, local: &Local) -> bool {
         let Some(mut supply) = self.session.supplies.pop_front() else { return false };
-        let item = supply.next.and_then(|next| local.table.range(next..).next());
-        let position = item.map(|item| item.position);
-        let Some(position) =
-            position.filter(|position| supply.range.positions().contains(position))
-        else {
+        let last = *supply.range.positions().end();
+        let next = supply.next.filter(|next| *next <= last);
+        let item = next.and_then(|next| local.table.shared_with(self.index, next..=last).next());
+        let Some(position) = item.map(|item| item.position) else {
             // The range has no more items.
             let done = Body::Done { range: supply.range, lacking: supply.lacking };
             self.send_after(local, supply.write, done);
@@ -86,6 +93,10 @@ impl Peer {
         };
 
         for slot in local.table.at(position) {
+            // Another key with the same hash may have other replicas.
+            if !slot.peers.contains(self.index) {
+                continue;
+            }
             // The peer already has this exact item.
             if supply.lacking.contains(&slot.item.digest) {
                 supply.lacking.retain(|digest| *digest != slot.item.digest);
@@ -115,14 +126,14 @@ impl Store {
     /// Begins an exchange with the next peer that is not in one. Rebuilding peers are skipped,
     /// because they initiate their own.
     pub(super) fn begin_exchange(&mut self) {
-        if self.local.is_quarantined() {
+        if self.local.is_quarantined() || self.is_copying() {
             return;
         }
 
         for _ in 0..self.peers.len() {
             self.last_compared = (self.last_compared + 1) % self.peers.len();
             let peer = &mut self.peers[self.last_compared];
-            if peer.session.stage == Stage::Complete && peer.session.walk.is_none() {
+            if peer.may_begin_walk() {
                 return peer.begin_walk(&self.local);
             }
         }
@@ -135,7 +146,7 @@ impl Store {
         sums: &[u64; CHILDREN],
     ) -> Result<(), Invalid> {
         let walk = self.peers[peer_index].note_answered(range)?;
-        let local_sums = self.local.table.child_sums(range);
+        let local_sums = self.local.table.child_sums(peer_index, range);
         let mut children: Vec<_> =
             (0..CHILDREN).filter(|child| local_sums[*child] != sums[*child]).collect();
 
@@ -155,6 +166,7 @@ impl Store {
 
         let theirs = item.id();
         self.local.stats.exchanged_keys += 1;
+        self.local.stats.exchanged_bytes += item.bytes().len() as u64;
         let merged = self.merge(item);
         if merged.item.id() != theirs {
             self.peers[peer_index].hint(&mut self.local, theirs.position);
@@ -168,7 +180,11 @@ impl Store {
         lacking: &[u64],
     ) -> Result<(), Invalid> {
         self.peers[peer_index].note_answered(range)?;
-        if !lacking.is_empty() {
+
+        // In a move, the peer fetches its new keys itself. Each replica would otherwise send them.
+        let is_fetching =
+            self.local.layout.target().is_some() && !self.peers[peer_index].session.has_copied;
+        if !lacking.is_empty() && !is_fetching {
             let items = self.local.table.range(range.positions());
             let lacked = items.filter(|item| lacking.contains(&item.digest));
             let positions: Vec<_> = lacked.map(|item| item.position).collect();
@@ -189,12 +205,13 @@ impl Store {
             && let Some(Difference { range, their_sum }) = walk.differences.pop()
         {
             // A hint or another exchange may have brought the items meanwhile.
-            let sum = table.sum(range);
+            let sum = table.sum(peer_index, range);
             if sum == their_sum {
                 continue;
             }
 
-            let mut items = table.range(range.positions()).map(|item| item.digest);
+            let mut items =
+                table.shared_with(peer_index, range.positions()).map(|item| item.digest);
             let digests = items.by_ref().take(DIGESTS_MAX).collect();
             // A rebuild descends to small ranges even if they are empty locally. That spreads the
             // work, and lets fast peers supply more than slow ones.
@@ -208,10 +225,12 @@ impl Store {
         }
 
         if walk.asked.is_empty() {
+            peer.is_copied_for_move |= walk.counts_for_move;
             peer.session.walk = None;
             peer.is_copied = true;
             self.local.stats.exchanges += 1;
             self.end_rebuild_if_copied();
+            self.continue_move();
         }
     }
 }

@@ -5,16 +5,19 @@
 //! log compaction are here too.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use quorate_core::{BytesMut, Instant, OutputOf, Outputs, WriteId};
+use quorate_core::{BytesMut, Instant, NodeId, OutputOf, Outputs, WriteId};
 
 use super::Store;
 use crate::leaderless::identity::{Evidence, Identity};
 use crate::leaderless::item::{Item, ItemId};
+use crate::leaderless::layout::LayoutId;
 use crate::leaderless::log::{Live, Log};
+use crate::leaderless::peer_set::PeerSet;
 use crate::leaderless::record::{Area, Change};
 use crate::leaderless::table::{Slot, Table};
-use crate::leaderless::{Condition, Config, ConfigError, Record, Stats};
+use crate::leaderless::{Condition, Config, ConfigError, Layout, Record, Scan, Stats};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Local {
@@ -30,13 +33,25 @@ pub(super) struct Local {
     pub(super) log: Log,
     pub(super) identity: Identity,
     pub(super) is_disk_full: bool,
-    /// The offset of the current identity record, or `None` if the log has none.
-    identity_offset: Option<u64>,
-    identity_bytes: usize,
+    pub(super) replicas_hash: u64,
+    pub(super) layout: Arc<Layout>,
+    pub(super) layout_id: LayoutId,
+    /// The other members, sorted. Empty during the replay, and if this node is no member.
+    pub(super) peer_ids: Vec<NodeId>,
+    /// The current records of the identity and the layout, or `None` if the log has none.
+    identity_record: Option<Extent>,
+    layout_record: Option<Extent>,
     /// The last write of the previous compaction step. The next step waits until it is durable.
     compacted_write: WriteId,
     /// The end of the log after that step.
     compacted_end: u64,
+}
+
+/// The place of a record in the log.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+struct Extent {
+    offset: u64,
+    bytes: usize,
 }
 
 impl Local {
@@ -48,23 +63,33 @@ impl Local {
         let mut local = Self {
             identity: Identity {
                 id: config.id,
-                condition: Condition::Refilling,
+                condition: if config.is_joining {
+                    Condition::NoMember
+                } else {
+                    Condition::Refilling
+                },
                 writer: 0,
                 floor: 0,
-                epochs: config.replicas.iter().map(|id| (*id, 0)).collect(),
+                epochs: config.replicas.iter().chain([&config.id]).map(|id| (*id, 0)).collect(),
                 evidence: Evidence::default(),
+                layout_version: 0,
+                copied_version: 0,
             },
+            replicas_hash: config.replicas_hash(),
+            layout: Arc::new(Layout::new(config.replicas.iter().copied())),
+            layout_id: LayoutId::default(),
+            peer_ids: Vec::new(),
             config,
             now,
             outputs: Outputs::default(),
             stats: Stats::default(),
-            table: Table::new(),
-            set_aside: Table::new(),
+            table: Table::default(),
+            set_aside: Table::default(),
             prunable: BTreeSet::new(),
             log: Log::default(),
             is_disk_full: false,
-            identity_offset: None,
-            identity_bytes: 0,
+            identity_record: None,
+            layout_record: None,
             compacted_write: FORMER_RUN,
             compacted_end: 0,
         };
@@ -77,8 +102,12 @@ impl Local {
         local.log.handle_persisted(FORMER_RUN);
         local.compacted_end = local.log.end;
 
+        local.layout_id = local.layout.id();
+        local.share_items();
+
         local.identity.begin_run();
-        if local.identity_offset.is_none() || local.config.has_lost_records {
+        if local.identity_record.is_none() || local.config.has_lost_records || local.lacks_layout()
+        {
             local.identity.begin_rebuild();
             local.write_identity();
         }
@@ -92,6 +121,24 @@ impl Local {
         write
     }
 
+    /// Changes to a newer layout, and returns the version from which the items stem.
+    pub(super) fn write_layout(&mut self, layout: Arc<Layout>) -> u64 {
+        let mut former = self.identity.layout_version;
+        // The records that had the version may be lost. Keep the keys, which may be the last copy.
+        if former == 0 && self.config.has_lost_records {
+            former = layout.version();
+        }
+        let must_share = !self.takes_part() || layout.may_relocate_keys(&self.layout);
+
+        self.layout_id = layout.id();
+        self.apply_layout(layout, former);
+        if must_share {
+            self.share_items();
+        }
+        self.persist_layout(former);
+        former
+    }
+
     pub(super) fn write_item(&mut self, area: Area, item: Item) -> Slot {
         let first = self.next_write();
         let write = persist(&mut self.outputs, area, &item);
@@ -102,6 +149,7 @@ impl Local {
 
     pub(super) fn forget(&mut self, area: Area, id: ItemId) {
         self.remove(area, id);
+        self.log.skip(size_of::<ItemId>());
         let write = self.outputs.persist(Record(Change::Forgotten(area, id)));
         self.log.checkpoint(write);
     }
@@ -119,8 +167,11 @@ impl Local {
         while self.log.end < end
             && let Some((offset, live)) = self.log.due_for_rewrite(self.config.log_slack_bytes)
         {
-            self.compacted_write = if self.identity_offset == Some(offset) {
+            let is_due = |record: Option<Extent>| record.is_some_and(|it| it.offset == offset);
+            self.compacted_write = if is_due(self.identity_record) {
                 self.write_identity()
+            } else if is_due(self.layout_record) {
+                self.persist_layout(self.layout.version())
             } else {
                 self.rewrite_item(live.position, offset)
             };
@@ -136,6 +187,23 @@ impl Local {
         self.identity.evidence.witness.is_some()
     }
 
+    /// Returns whether a move is in progress, for which this node has copied all its keys.
+    pub(super) fn has_copied(&self) -> bool {
+        self.layout.target().is_some()
+            && self.is_complete()
+            && self.identity.copied_version == self.layout.version()
+    }
+
+    /// Returns whether the log has lost the record of its layout. The node then has no peers until
+    /// it gets that layout again, or a later one.
+    pub(super) fn lacks_layout(&self) -> bool {
+        self.layout.version() < self.identity.layout_version
+    }
+
+    fn takes_part(&self) -> bool {
+        self.identity.condition != Condition::NoMember && !self.lacks_layout()
+    }
+
     const fn table_of(&mut self, area: Area) -> &mut Table {
         match area {
             Area::Served => &mut self.table,
@@ -147,8 +215,15 @@ impl Local {
     fn replay(&mut self, record: Record, parts: &mut BytesMut) -> Result<(), ConfigError> {
         match record.0 {
             Change::Identity(identity) => {
-                let replicas = identity.epochs.keys().copied().collect();
-                if identity.id != self.config.id || replicas != self.config.replicas {
+                // Under layout 0, the epochs name the founders. Later, the layout's record does.
+                let mut replicas: BTreeSet<_> = identity.epochs.keys().copied().collect();
+                let is_founder = self.config.replicas.contains(&identity.id);
+                if identity.condition == Condition::NoMember && !is_founder {
+                    replicas.remove(&identity.id);
+                }
+                let has_other_founders =
+                    identity.layout_version == 0 && replicas != self.config.replicas;
+                if identity.id != self.config.id || has_other_founders {
                     return Err(ConfigError::OtherOwner { id: identity.id, replicas });
                 }
                 self.identity = identity;
@@ -172,26 +247,98 @@ impl Local {
                     self.place_item(area, item, FORMER_RUN, FORMER_RUN);
                 }
             }
-            Change::Forgotten(area, id) => self.remove(area, id),
+            Change::Forgotten(area, id) => {
+                self.remove(area, id);
+                self.log.skip(size_of::<ItemId>());
+            }
             Change::RolledBack { witness } => self.identity.handle_rollback(witness),
+            Change::Layout { founders, former, layout } => {
+                let replicas = founders.into_iter().map(NodeId).collect();
+                if replicas != self.config.replicas {
+                    return Err(ConfigError::OtherOwner { id: self.config.id, replicas });
+                }
+                self.apply_layout(layout, former);
+                self.place_layout(FORMER_RUN);
+            }
         }
         Ok(())
     }
 
-    /// Registers a new identity record, and retires the previous one.
-    fn place_identity(&mut self, write: WriteId) {
-        if let Some(offset) = self.identity_offset {
-            self.log.retire(offset, self.identity_bytes);
+    /// Updates the identity, and drops the items that are invalid under `layout`. A replay repeats
+    /// this, so one record makes the whole change atomic.
+    fn apply_layout(&mut self, layout: Arc<Layout>, former: u64) {
+        if self.identity.layout_version < layout.version() {
+            self.identity.adopt(&layout, former);
         }
-        self.identity_bytes = self.identity.size();
-        self.identity_offset = Some(self.log.add(Live { position: 0, write }, self.identity_bytes));
+        self.layout = layout;
+
+        // A node that was expelled by mistake may have the last copy of some keys.
+        if !self.layout.is_member(self.config.id) {
+            return;
+        }
+
+        let mut rest = Some(Scan::new(..));
+        while let Some(scan) = rest {
+            let Some(first) = self.table.scan(&scan).next() else { break };
+            let range = self.layout.confine(&Scan::new(first.item.shared_key()..));
+            if !self.layout.is_copy_valid(self.config.id, &range.start, former) {
+                let ids: Vec<_> = self.table.scan(&range).map(|slot| slot.item.id()).collect();
+                for id in ids {
+                    self.remove(Area::Served, id);
+                }
+            }
+            rest = scan.after(&range);
+        }
+    }
+
+    /// Derives the peers from the layout, and the items that each of them holds too.
+    fn share_items(&mut self) {
+        let id = self.config.id;
+        self.peer_ids.clear();
+        if self.takes_part() {
+            self.peer_ids.extend(self.layout.members().filter(|member| *member != id));
+        }
+
+        let mut table = std::mem::take(&mut self.table);
+        table.share(self.peer_ids.len(), |key| self.peers_of(key));
+        self.table = table;
+    }
+
+    fn persist_layout(&mut self, former: u64) -> WriteId {
+        let founders = self.config.replicas.iter().map(|founder| founder.0).collect();
+        let layout = Arc::clone(&self.layout);
+        let write = self.outputs.persist(Record(Change::Layout { founders, former, layout }));
+        self.place_layout(write);
+        self.log.checkpoint(write);
+        write
+    }
+
+    fn place_layout(&mut self, write: WriteId) {
+        let bytes = self.layout.to_bytes().len();
+        self.layout_record = Some(self.supersede(self.layout_record, write, bytes));
+    }
+
+    fn place_identity(&mut self, write: WriteId) {
+        let bytes = self.identity.size();
+        self.identity_record = Some(self.supersede(self.identity_record, write, bytes));
+    }
+
+    /// Registers a record of metadata, and retires the `former` one.
+    fn supersede(&mut self, former: Option<Extent>, write: WriteId, bytes: usize) -> Extent {
+        if let Some(former) = former {
+            self.log.retire(former.offset, former.bytes);
+        }
+        Extent { offset: self.log.add(Live { position: 0, write }, bytes), bytes }
     }
 
     /// Puts an item into its table, and retires the previous record of its key. A large item spans
     /// the writes from `first` through `last`.
     fn place_item(&mut self, area: Area, item: Item, first: WriteId, last: WriteId) -> Slot {
         let live = Live { position: item.position, write: first };
-        let slot = Slot { offset: self.log.add(live, item.bytes().len()), item, write: last };
+        let peers =
+            if area == Area::Served { self.peers_of(item.key()) } else { PeerSet::default() };
+        let slot =
+            Slot { offset: self.log.add(live, item.bytes().len()), item, write: last, peers };
         let now = self.now;
         if let Some(former) = self.table_of(area).insert(now, slot.clone()) {
             self.retire(area, &former);
@@ -214,7 +361,6 @@ impl Local {
         if let Some(slot) = self.table_of(area).remove(id) {
             self.retire(area, &slot);
         }
-        self.log.skip(size_of::<ItemId>());
     }
 
     /// Appends a live item again. Its slot keeps the old `write`, because the item has not changed

@@ -11,7 +11,8 @@ use quorate_core::{Bytes, NodeId, RequestId, WriteId};
 use super::exchange::{Supply, Walk};
 use super::local::Local;
 use super::pruning::Replaced;
-use crate::leaderless::body::Body;
+use super::sweep::Check;
+use crate::leaderless::body::{Body, ScanQuestion};
 use crate::leaderless::item::{self, Item};
 use crate::leaderless::link::Link;
 use crate::leaderless::range::Range;
@@ -20,6 +21,8 @@ use crate::leaderless::table::{Slot, digest};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Peer {
     pub(super) id: NodeId,
+    /// The position in the store's list of peers.
+    pub(super) index: usize,
     pub(super) link: Link,
     pub(super) session: Session,
     /// The positions (hashes) of keys that the peer may lack.
@@ -28,18 +31,30 @@ pub(super) struct Peer {
     next_hint: u64,
     /// Whether a full anti-entropy exchange with the peer has finished. A rebuild waits for that.
     pub(super) is_copied: bool,
+    /// Whether both nodes were complete in such an exchange. A move waits for that, because a
+    /// rebuilding peer may later regain a write from a node that is about to drop it.
+    pub(super) is_copied_for_move: bool,
 }
 
 /// The state of the current session. Its queues hold ids and keys, and an item is looked up only
 /// when the link has room. A slow link therefore carries no superseded items or expired requests.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Session {
     pub(super) stage: Stage,
     pub(super) is_epoch_due: bool,
+    /// Whether the peer has sent `Copied`.
+    pub(super) has_copied: bool,
+    /// Whether `KnowsScans` has arrived, and whether it has been sent.
+    pub(super) knows_scans: bool,
+    pub(super) has_announced_scans: bool,
+    /// The peer's `Check` that has yet to be answered.
+    pub(super) check: Option<Check>,
     /// The local requests that have yet to be sent to the peer.
     pub(super) requests: BTreeSet<RequestId>,
     /// The peer's reads that have yet to be answered.
     pub(super) gets: VecDeque<Get>,
+    pub(super) scans: VecDeque<ScanQuestion>,
     /// The ranges that the peer has requested for anti-entropy.
     pub(super) supplies: VecDeque<Supply>,
     /// The anti-entropy exchange that this replica initiated.
@@ -86,13 +101,16 @@ pub(super) struct Get {
     pub(super) digest: u64,
 }
 
-/// A `Get` or `Put` that awaits the peer's answer.
+/// A `Get`, `Scan` or `Put` that awaits the peer's answer.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Question {
     Read {
         request: RequestId,
         key: Bytes,
         digest: u64,
+    },
+    Scan {
+        request: RequestId,
     },
     /// `request` is `None` for a hint.
     Write {
@@ -101,19 +119,17 @@ pub(super) enum Question {
     },
 }
 
-/// A set of peer indexes, as a bit mask.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(super) struct PeerSet(u64);
-
 impl Peer {
-    pub(super) fn new(id: NodeId, link: Link) -> Self {
+    pub(super) fn new(id: NodeId, index: usize, link: Link) -> Self {
         Self {
             id,
+            index,
             link,
             session: Session::default(),
             hints: BTreeSet::new(),
             next_hint: 0,
             is_copied: false,
+            is_copied_for_move: false,
         }
     }
 
@@ -198,6 +214,10 @@ impl Peer {
         self.next_hint = position.wrapping_add(1);
 
         for slot in local.table.at(position) {
+            // The key may have moved since the hint was made.
+            if !slot.peers.contains(self.index) {
+                continue;
+            }
             self.put(local, None, slot);
             self.session.open_hints += 1;
             local.stats.hints_sent += 1;
@@ -290,26 +310,13 @@ impl Peer {
 
     /// Returns whether more work is queued than a correct peer could have caused.
     pub(super) fn is_flooding(&self) -> bool {
-        let Session { gets, supplies, held, .. } = &self.session;
-        gets.len() + supplies.len() + held.len() + self.link.sender.queued() > 16 * QUESTIONS_MAX
+        let Session { gets, scans, supplies, held, .. } = &self.session;
+        let unanswered = gets.len() + scans.len() + supplies.len();
+        unanswered + held.len() + self.link.sender.queued() > 16 * QUESTIONS_MAX
     }
 
     pub(super) fn unconfirmed_writes(&self) -> usize {
         self.hints.len() + self.session.open_writes
-    }
-}
-
-impl PeerSet {
-    pub(super) const fn insert(&mut self, peer_index: usize) {
-        self.0 |= 1 << peer_index;
-    }
-
-    pub(super) const fn contains(self, peer_index: usize) -> bool {
-        self.0 >> peer_index & 1 == 1
-    }
-
-    pub(super) const fn len(self) -> usize {
-        self.0.count_ones() as usize
     }
 }
 

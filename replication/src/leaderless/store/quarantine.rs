@@ -4,7 +4,8 @@
 //! before the restore is therefore a *suspect* until a peer is found to know its version.
 //!
 //! 1. In *quarantine*, the replica sends no items. It fetches those of one complete peer, the
-//!    *reference*, which is preferably the *witness* that revealed the rollback.
+//!    *reference*, which is preferably the *witness* that revealed the rollback. Keys that the
+//!    reference does not hold are then compared with the next one.
 //! 2. The suspects that the reference does not know are set aside for the operator.
 //! 3. The replica rebuilds from all peers. Set-aside values that any peer knows are discarded from
 //!    that list.
@@ -16,9 +17,11 @@ use quorate_core::Bytes;
 use super::Store;
 use super::exchange::ASKED_MAX;
 use super::peer::Stage;
+use crate::leaderless::Layout;
 use crate::leaderless::body::Body;
 use crate::leaderless::item::{Item, Siblings};
 use crate::leaderless::link::Invalid;
+use crate::leaderless::peer_set::PeerSet;
 use crate::leaderless::range::Range;
 use crate::leaderless::record::Area;
 
@@ -27,8 +30,9 @@ use crate::leaderless::record::Area;
 pub(super) struct Quarantine {
     /// The values that may have been deleted, by the positions of their keys.
     suspects: BTreeMap<u64, Vec<Suspect>>,
-    /// The ranges with suspects that no reference has sent completely.
-    ranges: BTreeSet<Range>,
+    /// The ranges with suspects that no reference has sent completely, by the peers that hold
+    /// these suspects' keys. No set of ranges is empty.
+    ranges: BTreeMap<PeerSet, BTreeSet<Range>>,
     /// The peer index of the reference.
     reference: Option<usize>,
 }
@@ -40,25 +44,29 @@ struct Suspect {
     writer: u64,
     /// The version of the newest value.
     counter: u64,
+    /// The other current replicas of the key.
+    peers: PeerSet,
 }
 
 impl Store {
     pub(super) fn begin_quarantine(&mut self) {
-        self.local.stats.rollbacks += 1;
         for peer in &mut self.peers {
             peer.is_copied = false;
+            peer.is_copied_for_move = false;
         }
 
         let mut quarantine = Quarantine::default();
         let new_writers = &self.local.identity.evidence.new_writers;
         for item in self.local.table.range(..) {
+            let peers = self.local.peer_set(self.local.layout.current().replicas(item.key()));
             for (writer, counter, values) in item.siblings().parts() {
                 // An old deletion is harmless, because it replaces no later version.
                 let has_value = values.iter().any(|value| value.0.is_some());
                 if has_value && !new_writers.contains(writer) {
-                    let suspect = Suspect { key: item.shared_key(), writer: *writer, counter };
+                    let suspect =
+                        Suspect { key: item.shared_key(), writer: *writer, counter, peers };
                     quarantine.suspects.entry(item.position).or_default().push(suspect);
-                    quarantine.ranges.insert(range_of(item.position));
+                    quarantine.ranges.entry(peers).or_default().insert(range_of(item.position));
                 }
             }
         }
@@ -68,25 +76,20 @@ impl Store {
 
     /// Asks the reference for further ranges, or ends the quarantine.
     pub(super) fn continue_quarantine(&mut self) {
-        if !self.local.is_quarantined() {
+        if !self.local.is_quarantined() || self.local.lacks_layout() {
             return;
         }
-        if self.peers.iter().all(|peer| peer.session.stage == Stage::Rebuilding) {
-            // No replica is complete, so the old values are the best that is left.
-            self.quarantine.suspects.clear();
-            return self.end_quarantine();
-        }
-
-        let Some(peer_index) = self.quarantine.reference.or_else(|| self.choose_reference()) else {
-            return;
-        };
+        self.keep_last_copies();
         if self.quarantine.ranges.is_empty() {
             return self.end_quarantine();
         }
 
-        self.quarantine.reference = Some(peer_index);
+        let unfinished = self.quarantine.reference.filter(|index| self.quarantine.needs(*index));
+        self.quarantine.reference = unfinished.or_else(|| self.choose_reference());
+        let Some(peer_index) = self.quarantine.reference else { return };
+
         let peer = &mut self.peers[peer_index];
-        for range in self.quarantine.ranges.iter().take(ASKED_MAX) {
+        for range in self.quarantine.ranges_of(peer_index).take(ASKED_MAX) {
             let is_new = peer.session.wanted.insert(*range);
             if is_new {
                 peer.send(Body::Want { range: *range, digests: Vec::new() });
@@ -104,7 +107,11 @@ impl Store {
             // because a write with an old context can add the writer back to a deleted key.
             let known = theirs.siblings().context();
             suspects.retain(|suspect| {
-                suspect.key != theirs.key() || known.get(&suspect.writer) < suspect.counter
+                // The verdict of an earlier reference stands.
+                let is_judged = !self.quarantine.ranges.contains_key(&suspect.peers);
+                is_judged
+                    || suspect.key != theirs.key()
+                    || known.get(&suspect.writer) < suspect.counter
             });
         }
     }
@@ -119,7 +126,13 @@ impl Store {
         if !was_wanted {
             return Err(Invalid);
         }
-        self.quarantine.ranges.remove(&range);
+
+        self.quarantine.ranges.retain(|peers, ranges| {
+            if peers.contains(peer_index) {
+                ranges.remove(&range);
+            }
+            !ranges.is_empty()
+        });
         self.continue_quarantine();
         Ok(())
     }
@@ -128,6 +141,31 @@ impl Store {
     pub(super) fn interrupt_quarantine(&mut self, peer_index: usize) {
         if self.quarantine.reference == Some(peer_index) {
             self.quarantine.reference = None;
+        }
+    }
+
+    /// Sets aside the writes since a restore that `layout` would drop. They were accepted under an
+    /// old layout after their keys had moved, so no other node has copied them.
+    pub(super) fn set_aside_stranded(&mut self, layout: &Layout) {
+        let identity = &self.local.identity;
+        let mut writers = identity.evidence.new_writers.clone();
+        if identity.has_missed_move(layout) {
+            writers = identity.unchecked_writers();
+        }
+        if writers.is_empty() || !layout.is_member(identity.id) {
+            return;
+        }
+
+        let is_stranded = |item: &&Item| {
+            let is_space_dropped = layout.current().replicas(item.key()).is_empty();
+            !is_space_dropped
+                && !layout.is_copy_valid(identity.id, item.key(), identity.layout_version)
+        };
+        let stranded: Vec<_> = self.local.table.range(..).filter(is_stranded).cloned().collect();
+        for item in stranded {
+            for writer in &writers {
+                self.move_aside(item.position, &item.shared_key(), *writer);
+            }
         }
     }
 
@@ -143,17 +181,35 @@ impl Store {
         }
     }
 
+    /// Clears the suspects whose keys have no complete replica. Their old values are the best that
+    /// is left.
+    fn keep_last_copies(&mut self) {
+        let is_rebuilding = |index: usize| self.peers[index].session.stage == Stage::Rebuilding;
+        let groups = self.quarantine.ranges.keys().copied();
+        let orphaned: BTreeSet<_> =
+            groups.filter(|peers| peers.iter().all(is_rebuilding)).collect();
+        if orphaned.is_empty() {
+            return;
+        }
+
+        self.quarantine.ranges.retain(|peers, _| !orphaned.contains(peers));
+        for suspects in self.quarantine.suspects.values_mut() {
+            suspects.retain(|suspect| !orphaned.contains(&suspect.peers));
+        }
+    }
+
     fn choose_reference(&self) -> Option<usize> {
         let stage_of = |peer_index: usize| self.peers[peer_index].session.stage;
+        let mut useful = (0..self.peers.len()).filter(|index| self.quarantine.needs(*index));
         let witness = self.local.identity.evidence.witness;
-        let witness = self.peers.iter().position(|peer| Some(peer.id) == witness);
+        let witness = useful.clone().find(|index| Some(self.peers[*index].id) == witness);
         match witness.map(stage_of) {
             // Prefer the witness, because other peers may have undetected rollbacks of their own.
             Some(Stage::Complete) => witness,
             // The rebuild needs the witness anyway, so waiting for it costs nothing.
             Some(Stage::New | Stage::Verified) => None,
             Some(Stage::Rebuilding) | None => {
-                (0..self.peers.len()).find(|peer_index| stage_of(*peer_index) == Stage::Complete)
+                useful.find(|index| stage_of(*index) == Stage::Complete)
             }
         }
     }
@@ -161,7 +217,7 @@ impl Store {
     fn end_quarantine(&mut self) {
         for (position, suspects) in std::mem::take(&mut self.quarantine).suspects {
             for suspect in suspects {
-                self.move_aside(position, &suspect);
+                self.move_aside(position, &suspect.key, suspect.writer);
             }
         }
 
@@ -173,11 +229,11 @@ impl Store {
         self.close_sessions();
     }
 
-    fn move_aside(&mut self, position: u64, Suspect { key, writer, .. }: &Suspect) {
+    fn move_aside(&mut self, position: u64, key: &Bytes, writer: u64) {
         let Some(slot) = self.local.table.get(position, key) else { return };
         let item = slot.item.clone();
         let mut moved = item.siblings();
-        moved.retain(|by, _, values| by == writer && !values.is_empty());
+        moved.retain(|by, _, values| *by == writer && !values.is_empty());
         if moved.is_empty() {
             // A peer has replaced the values meanwhile.
             return;
@@ -191,7 +247,7 @@ impl Store {
 
         // Remove the writer's counter too. A counter without values would delete them at the peers.
         let mut rest = item.siblings();
-        rest.retain(|by, _, _| by != writer);
+        rest.retain(|by, _, _| *by != writer);
         self.reduce(Area::Served, &item, &rest);
     }
 
@@ -202,6 +258,18 @@ impl Store {
         } else if *rest != item.siblings() {
             self.local.write_item(area, Item::new(&item.shared_key(), rest));
         }
+    }
+}
+
+impl Quarantine {
+    /// Returns the ranges with suspects that a peer can judge. A range may occur several times.
+    fn ranges_of(&self, peer_index: usize) -> impl Iterator<Item = &Range> {
+        let shared = self.ranges.iter().filter(move |(peers, _)| peers.contains(peer_index));
+        shared.flat_map(|(_, ranges)| ranges)
+    }
+
+    fn needs(&self, peer_index: usize) -> bool {
+        self.ranges_of(peer_index).next().is_some()
     }
 }
 

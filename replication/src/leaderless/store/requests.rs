@@ -11,12 +11,15 @@ use quorate_core::{Bytes, Instant, Reply, RequestId, WriteId};
 use smallvec::SmallVec;
 
 use super::Store;
-use super::peer::{PeerSet, Question, Stage};
+use super::peer::{Question, Stage};
+use super::quorum::Quorum;
+use super::rounds::Round;
 use super::versions::Write;
 use crate::Copies;
 use crate::leaderless::body::Body;
 use crate::leaderless::item::{self, ABSENT, Item};
 use crate::leaderless::link::Invalid;
+use crate::leaderless::peer_set::PeerSet;
 use crate::leaderless::table::{Slot, digest};
 use crate::leaderless::{Condition, Config, Failed, Found, Refused};
 
@@ -39,8 +42,9 @@ struct Request {
     position: u64,
     /// `None` for a read.
     write: Option<Write>,
-    /// The required number of copies, including the local one.
-    needed: usize,
+    quorum: Quorum,
+    /// Set if the request is a step of Paxos.
+    round: Option<Round>,
     deadline: Instant,
     phase: Phase,
     /// The local item at the start of the current phase. In the last phase, this is the result.
@@ -68,6 +72,11 @@ struct Answer {
 }
 
 impl Requests {
+    pub(super) const fn next_id(&mut self) -> RequestId {
+        self.last += 1;
+        RequestId(self.last)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.open.len()
     }
@@ -106,8 +115,8 @@ impl Request {
         self.slot.as_ref().map(|slot| slot.write).unwrap_or_default()
     }
 
-    const fn has_enough_holders(&self) -> bool {
-        self.holders.len() + 1 >= self.needed
+    fn has_enough_holders(&self) -> bool {
+        self.quorum.is_met(self.holders)
     }
 }
 
@@ -118,16 +127,27 @@ impl Store {
         write: Option<Write>,
         copies: Copies,
     ) -> Result<RequestId, Refused> {
-        let needed = self.needed_copies(copies)?;
         self.admit(&key, write.as_ref())?;
+        self.open_request(key, write, copies, None)
+    }
 
+    /// Opens a request that has been admitted.
+    pub(super) fn open_request(
+        &mut self,
+        key: Bytes,
+        write: Option<Write>,
+        copies: Copies,
+        round: Option<Round>,
+    ) -> Result<RequestId, Refused> {
+        let quorum = self.local.quorum(&key, copies)?;
         let id = RequestId(self.requests.last + 1);
         let mut request = Box::new(Request {
             id,
             position: item::position(&key),
             key,
             write,
-            needed,
+            quorum,
+            round,
             deadline: self.local.now + self.local.config.request_timeout,
             phase: Phase::Waiting,
             slot: None,
@@ -156,10 +176,15 @@ impl Store {
             return false;
         }
         let Some(id) = peer.session.requests.pop_first() else { return false };
-        let request = self.requests.open.get_mut(&id).expect("a finished request leaves the queue");
+        let Some(request) = self.requests.open.get_mut(&id) else {
+            self.ask_for_scan(peer_index, id);
+            return true;
+        };
 
         let position = request.position;
         match &mut request.phase {
+            // A new session queues all requests, including those for keys of other replicas.
+            _ if !request.quorum.peers().contains(peer_index) => {}
             // The request needs nothing from peers in these phases.
             Phase::Waiting | Phase::Agreed => {}
             Phase::Reading { .. } => {
@@ -200,6 +225,7 @@ impl Store {
         }
 
         match question {
+            Question::Scan { .. } => return Err(Invalid),
             // A write is sent as a `Get` if the peer already has the item; see `Peer::put`.
             Question::Write { request: None, .. } => {}
             Question::Write { request: Some(id), .. } => self.confirm(peer_index, id),
@@ -260,36 +286,58 @@ impl Store {
                 }
             }
         }
+        self.restart_scans();
+    }
+
+    /// Continues the open requests under a new layout, in which no earlier answer counts.
+    pub(super) fn relocate_requests(&mut self, former_version: u64) {
+        self.requests.syncing.clear();
+        for id in self.requests.ids() {
+            let mut request = self.requests.take(id).expect("the request is open");
+            let former_phase = std::mem::replace(&mut request.phase, Phase::Waiting);
+            let has_written =
+                request.write.is_some() && matches!(former_phase, Phase::Spreading { .. });
+            request.holders = PeerSet::default();
+
+            let local = &self.local;
+            let has_valid_copy = local.is_complete()
+                && local.layout.is_copy_valid(local.config.id, &request.key, former_version);
+            match local.quorum(&request.key, request.quorum.copies) {
+                Ok(quorum) if has_written && has_valid_copy => {
+                    request.quorum = quorum;
+                    request.phase = Phase::Spreading { sent: PeerSet::default() };
+                    self.settle(request);
+                }
+                // The write is gone from this node, but may have reached peers.
+                _ if has_written => {
+                    self.finish(&request, Err(request.quorum.local_shortfall(PeerSet::default())));
+                }
+                Err(refused) => self.finish(&request, Err(refused.into())),
+                Ok(quorum) => {
+                    request.quorum = quorum;
+                    self.requests.insert(request);
+                    if self.local.is_complete() {
+                        self.update(id, Self::begin);
+                    }
+                }
+            }
+        }
     }
 
     /// Returns the error for a request that has run out of time.
     fn timeout_error(&self, request: &Request) -> Failed {
-        let answered = match &request.phase {
-            Phase::Waiting => return Refused::Refilling.into(),
-            Phase::Reading { answers } => answers.len() + 1,
-            _ if self.local.outputs.is_durable(request.local_write()) => request.holders.len() + 1,
-            _ if self.local.is_disk_full && request.write.is_none() => {
-                return Refused::DiskFull.into();
-            }
-            // The local copy is required but not durable, so report fewer copies than needed.
-            _ => request.holders.len().min(request.needed - 1),
-        };
-        Failed::TooFew { answered, needed: request.needed }
-    }
-
-    fn needed_copies(&self, copies: Copies) -> Result<usize, Refused> {
-        let replicas = self.local.config.replicas.len();
-        match copies {
-            Copies::One => Ok(1),
-            Copies::Quorum => Ok(replicas / 2 + 1),
-            Copies::All => Ok(replicas),
-            Copies::Number(needed) if (1..=replicas).contains(&needed) => Ok(needed),
-            Copies::Number(needed) => Err(Refused::Impossible { needed, replicas }),
+        let is_durable = self.local.outputs.is_durable(request.local_write());
+        match &request.phase {
+            Phase::Waiting => Refused::Refilling.into(),
+            Phase::Reading { answers } => request.quorum.shortfall(peers_of(answers)),
+            _ if is_durable => request.quorum.shortfall(request.holders),
+            _ if self.local.is_disk_full && request.write.is_none() => Refused::DiskFull.into(),
+            _ => request.quorum.local_shortfall(request.holders),
         }
     }
 
     /// Checks the size limits and the state of the replica, and applies backpressure.
-    fn admit(&self, key: &Bytes, write: Option<&Write>) -> Result<(), Refused> {
+    pub(super) fn admit(&self, key: &[u8], write: Option<&Write>) -> Result<(), Refused> {
         let Config { max_requests, max_pending_bytes, .. } = self.local.config;
         let value = write.and_then(|write| write.value.0.as_deref());
         self.local.config.check_sizes(key, value)?;
@@ -303,8 +351,8 @@ impl Store {
 
         let is_disk_stalled =
             self.local.log.unsynced_bytes() / STALLED_FACTOR >= max_pending_bytes as u64;
-        if self.requests.len() >= max_requests
-            || self.requests.bytes >= max_pending_bytes
+        if self.requests.len() + self.scans.len() >= max_requests
+            || self.requests.bytes + self.scans.bytes >= max_pending_bytes
             || (write.is_some() && is_disk_stalled)
         {
             return Err(Refused::Full);
@@ -315,13 +363,13 @@ impl Store {
     fn begin(&mut self, request: &mut Request) -> Result<(), Refused> {
         // Skip the read if the caller has said which versions to replace, or if no peer is needed.
         let has_context = request.write.as_ref().is_some_and(|write| write.seen.is_some());
-        if has_context || request.needed == 1 {
+        if has_context || request.quorum.is_met(PeerSet::default()) {
             return self.end_reading(request, &[]);
         }
 
         request.slot = self.local.table.get(request.position, &request.key).cloned();
         request.phase = Phase::Reading { answers: SmallVec::new() };
-        self.ask_peers(request);
+        self.ask_peers(request.id, request.quorum.peers().iter());
         Ok(())
     }
 
@@ -333,13 +381,13 @@ impl Store {
         let is_agreed = request.write.is_none() && request.has_enough_holders();
         let Phase::Reading { answers } = &mut request.phase else { return Ok(()) };
 
-        // A peer answers again if its session restarts, and must not be counted twice.
+        // A peer answers again if its session restarts, and may have lost its disk in between.
         answers.retain(|former| former.peer != answer.peer);
         answers.push(answer);
 
         if is_agreed {
             request.phase = Phase::Agreed;
-        } else if answers.len() + 1 >= request.needed {
+        } else if request.quorum.is_met(peers_of(answers)) {
             let answers = std::mem::take(answers);
             self.end_reading(request, &answers)?;
         }
@@ -370,15 +418,18 @@ impl Store {
             request.phase = Phase::Agreed;
         } else {
             request.phase = Phase::Spreading { sent: PeerSet::default() };
-            self.ask_peers(request);
+            let peers = request.quorum.peers().iter();
+            self.ask_peers(request.id, peers.filter(|peer| !request.holders.contains(*peer)));
         }
         Ok(())
     }
 
-    fn ask_peers(&mut self, request: &Request) {
-        for (peer_index, peer) in self.peers.iter_mut().enumerate() {
-            if peer.session.stage == Stage::Complete && !request.holders.contains(peer_index) {
-                peer.session.requests.insert(request.id);
+    /// Queues a request or a scan for the peers that count toward quorums.
+    pub(super) fn ask_peers(&mut self, id: RequestId, peers: impl IntoIterator<Item = usize>) {
+        for peer_index in peers {
+            let session = &mut self.peers[peer_index].session;
+            if session.stage == Stage::Complete {
+                session.requests.insert(id);
             }
         }
     }
@@ -396,10 +447,11 @@ impl Store {
 
     /// Records that a peer holds the result of a request durably.
     fn confirm(&mut self, peer_index: usize, id: RequestId) {
-        if let Some(mut request) = self.requests.take(id) {
-            request.holders.insert(peer_index);
-            self.settle(request);
-        }
+        let Some(mut request) = self.requests.take(id) else {
+            return self.confirm_repair(peer_index, id);
+        };
+        request.holders.insert(peer_index);
+        self.settle(request);
     }
 
     /// Applies `step` to a request if it is still open, and answers the caller if that decides it.
@@ -434,14 +486,24 @@ impl Store {
         for (peer_index, peer) in self.peers.iter_mut().enumerate() {
             peer.session.requests.remove(&request.id);
             if let Phase::Spreading { sent } = request.phase
+                && request.quorum.peers().contains(peer_index)
                 && !sent.contains(peer_index)
                 && !request.holders.contains(peer_index)
             {
                 peer.hint(&mut self.local, request.position);
             }
         }
-        self.local.outputs.deliver(Reply { request: request.id, outcome });
+
+        let reply = Reply { request: request.id, outcome };
+        match request.round {
+            Some(round) => self.continue_round(&request.key, round, reply),
+            None => self.local.outputs.deliver(reply),
+        }
     }
+}
+
+fn peers_of(answers: &[Answer]) -> PeerSet {
+    answers.iter().map(|answer| answer.peer).collect()
 }
 
 /// Open requests, peers and compaction can each account for `max_pending_bytes` of unsynced data.

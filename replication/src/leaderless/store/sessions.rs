@@ -40,8 +40,9 @@ impl Store {
             self.send_epoch(peer_index);
             let before = self.peers[peer_index].backlog_bytes();
             let has_answered = self.peers[peer_index].answer_get(&self.local);
+            let has_scanned = self.peers[peer_index].answer_scan(&self.local);
             let has_asked = self.ask_for_request(peer_index);
-            if !has_answered && !has_asked {
+            if !has_answered && !has_scanned && !has_asked {
                 break;
             }
             let peer = &mut self.peers[peer_index];
@@ -80,7 +81,8 @@ impl Store {
         if peer.link.session().is_some() {
             peer.send(Body::Known { epoch });
         }
-        self.interrupt_sweep(peer_index);
+        self.scans.end_session(peer_index);
+        self.interrupt_sweep();
         self.interrupt_quarantine(peer_index);
     }
 
@@ -104,12 +106,18 @@ impl Store {
     }
 
     fn handle_body(&mut self, peer_index: usize, body: Body) -> Result<(), Invalid> {
+        // Both ends have the same layout, so a correct peer sends only keys that belong here.
+        if body.items().iter().any(|item| !self.local.is_replica(item.key())) {
+            return Err(Invalid);
+        }
+
         let peer = &mut self.peers[peer_index];
         match body {
             // The handshake. Nothing else is valid before `Known`.
             Body::Known { epoch } => self.handle_known(peer_index, epoch)?,
             _ if peer.session.stage == Stage::New => return Err(Invalid),
             Body::Epoch { epoch, is_complete } => self.handle_epoch(peer_index, epoch, is_complete),
+            Body::Copied => peer.session.has_copied = true,
 
             // Reads, writes and hints.
             Body::Get { number, key, digest } => {
@@ -125,6 +133,11 @@ impl Store {
                 peer.send_after(&self.local, merged.write, Body::Stored { number });
             }
             Body::Stored { number } => self.handle_stored(peer_index, number)?,
+
+            // Scans.
+            Body::KnowsScans => self.handle_knows_scans(peer_index),
+            Body::Scan(question) => peer.session.scans.push_back(*question),
+            Body::Scanned(answer) => self.handle_scanned(peer_index, *answer)?,
 
             // Anti-entropy, which the recovery from a rollback also uses.
             Body::Compare { range, sum } => peer.handle_compare(&self.local, range, sum),

@@ -1,6 +1,6 @@
 //! Removes tombstones and obsolete writer ids, once no replica can need them.
 //!
-//! The replica with the lowest id, the *remover*, runs a *sweep* for one batch at a time:
+//! The replica of a key with the lowest id is its *remover*, and *sweeps* one batch at a time:
 //!
 //! 1. It sends `Check`. Each peer flushes its sessions (`Flush`, `Flushed`), so that none of its
 //!    older items is still in flight, and answers `Checked`.
@@ -9,15 +9,20 @@
 //!
 //! The section "Tombstones" in `../manual.md` explains why this is safe.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use quorate_core::NodeId;
+
 use super::Store;
-use super::peer::{Peer, PeerSet, Stage};
+use super::local::Local;
+use super::peer::{Peer, Stage};
 use super::pruning::Replaced;
 use crate::leaderless::body::{Body, TOMBSTONES_MAX};
 use crate::leaderless::item::ItemId;
 use crate::leaderless::link::Invalid;
+use crate::leaderless::peer_set::PeerSet;
+use crate::leaderless::table::Slot;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Sweep {
@@ -25,6 +30,16 @@ pub(super) struct Sweep {
     number: u64,
     step: Step,
     answered: PeerSet,
+    /// The last number of a step or of a `Check`'s flush.
+    last_number: u64,
+}
+
+/// The `Check` of a remover. Its `answer` waits until all peers have confirmed a flush.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Check {
+    flush_number: u64,
+    flushed: PeerSet,
+    answer: Body,
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -35,8 +50,6 @@ enum Step {
     Checking(Batch),
     /// The remover waits for `Flushed`.
     Confirming(Batch),
-    /// This replica is not the remover. It waits for `Flushed`, and then sends this `Checked`.
-    Answering(Body),
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -49,7 +62,7 @@ struct Batch {
 }
 
 impl Store {
-    /// Starts a sweep of the expired tombstones from `start` on, if this replica is the remover.
+    /// Starts a sweep of the expired tombstones from `start` on, of which this is the remover.
     /// When none are left, it continues with pruning.
     pub(super) fn begin_sweep(&mut self, start: Bound<ItemId>) {
         if !self.may_sweep() {
@@ -61,20 +74,25 @@ impl Store {
         let old =
             candidates.filter(|(_, at)| self.local.now.saturating_duration_since(**at) >= age);
         let limit = self.peers.iter().map(batch_size).min().unwrap_or(usize::MAX);
-        let tombstones: Vec<_> = old.map(|(id, _)| *id).take(limit).collect();
-        let Some(last) = tombstones.last().copied() else {
+        let slots = old.filter_map(|(id, _)| self.local.table.find(*id));
+        let own = slots.filter(|slot| self.is_remover(slot)).take(limit);
+        let tombstones: BTreeMap<_, _> = own.map(|slot| (slot.item.id(), slot.peers)).collect();
+        let Some(last) = tombstones.keys().next_back().copied() else {
             return self.begin_pruning(Bound::Unbounded);
         };
 
         // A rollback to before these deletions must be detectable once the tombstones are gone.
         self.raise_epoch();
         self.enter(Step::Checking(Batch {
-            tombstones: tombstones.iter().copied().collect(),
+            tombstones: tombstones.keys().copied().collect(),
             replaced: Vec::new(),
             last,
         }));
-        for peer in &mut self.peers {
-            peer.send(Body::Check { number: self.sweep.number, tombstones: tombstones.clone() });
+        let first = self.lower_peers();
+        for peer in &mut self.peers[first..] {
+            let shared = tombstones.iter().filter(|(_, peers)| peers.contains(peer.index));
+            let tombstones = shared.map(|(id, _)| *id).collect();
+            peer.send(Body::Check { number: self.sweep.number, tombstones });
         }
         self.continue_sweep();
     }
@@ -89,7 +107,10 @@ impl Store {
         let mut replaced = Vec::new();
         for id in self.local.prunable.range((start, Bound::Unbounded)) {
             let slot = self.local.table.find(*id).expect("a prunable item is in the table");
-            for peer in &mut self.peers {
+            if !self.is_remover(slot) {
+                continue;
+            }
+            for peer in self.peers.iter_mut().filter(|peer| slot.peers.contains(peer.index)) {
                 peer.send_after(&self.local, slot.write, Body::Item(slot.item.clone()));
             }
             replaced.push(Replaced::of(&slot.item));
@@ -105,7 +126,8 @@ impl Store {
         // A rollback to a state with the replaced values must be detectable.
         self.raise_epoch();
         self.enter(Step::Checking(Batch { tombstones: BTreeSet::new(), replaced, last }));
-        for peer in &mut self.peers {
+        let first = self.lower_peers();
+        for peer in &mut self.peers[first..] {
             // The check must not overtake an item that waits for the disk.
             let check = Body::Check { number: self.sweep.number, tombstones: Vec::new() };
             peer.send_after(&self.local, self.epoch.write, check);
@@ -122,7 +144,14 @@ impl Store {
         self.require_remover(peer_index)?;
         self.raise_epoch();
         tombstones.retain(|id| self.local.table.find(*id).is_none());
-        self.enter(Step::Answering(Body::Checked { number, lacking: tombstones }));
+
+        let flush_number = self.sweep.next_number();
+        let answer = Body::Checked { number, lacking: tombstones };
+        let check = Check { flush_number, flushed: PeerSet::default(), answer };
+        self.peers[peer_index].session.check = Some(check);
+        for index in 0..self.peers.len() {
+            self.send_flush(index, flush_number);
+        }
         Ok(())
     }
 
@@ -141,7 +170,20 @@ impl Store {
     pub(super) fn handle_flushed(&mut self, peer_index: usize, number: u64) {
         if self.sweep.is_flushing() && number == self.sweep.number {
             self.sweep.answered.insert(peer_index);
-            self.continue_sweep();
+            return self.continue_sweep();
+        }
+
+        let peer_count = self.peers.len();
+        for remover in &mut self.peers {
+            let Some(mut check) = remover.session.check.take() else { continue };
+            if check.flush_number == number {
+                check.flushed.insert(peer_index);
+            }
+            if check.flushed.len() == peer_count {
+                remover.send(check.answer);
+            } else {
+                remover.session.check = Some(check);
+            }
         }
     }
 
@@ -162,21 +204,27 @@ impl Store {
         Ok(())
     }
 
-    /// Abandons the sweep if a session with the remover has ended, because the replica at the other
-    /// end may have lost its disk since it answered.
-    pub(super) fn interrupt_sweep(&mut self, peer_index: usize) {
-        if self.is_remover() || peer_index == REMOVER {
-            self.enter(Step::Idle);
+    /// Abandons the own sweep after a session has ended, because the peer may have lost its disk
+    /// since it answered.
+    pub(super) fn interrupt_sweep(&mut self) {
+        self.enter(Step::Idle);
+    }
+
+    /// Repeats the flushes of open checks in a new session.
+    pub(super) fn flush(&mut self, peer_index: usize) {
+        for remover in 0..self.peers.len() {
+            if let Some(check) = &self.peers[remover].session.check {
+                self.send_flush(peer_index, check.flush_number);
+            }
         }
     }
 
-    /// Sends `Flush` if the current step needs it. `Flush` waits for all pending writes, so it
-    /// follows every earlier item, and its answer implies that the local tombstones are durable.
-    pub(super) fn flush(&mut self, peer_index: usize) {
+    /// `Flush` waits for all pending writes, so it follows every earlier item, and its answer
+    /// implies that the local tombstones are durable.
+    fn send_flush(&mut self, peer_index: usize, number: u64) {
         let peer = &mut self.peers[peer_index];
-        if self.sweep.is_flushing() && peer.session.stage >= Stage::Rebuilding {
-            let body = Body::Flush { number: self.sweep.number };
-            peer.send_after(&self.local, self.local.log.last_write(), body);
+        if peer.session.stage >= Stage::Rebuilding {
+            peer.send_after(&self.local, self.local.log.last_write(), Body::Flush { number });
         }
     }
 
@@ -187,7 +235,6 @@ impl Store {
         }
         match std::mem::take(&mut self.sweep.step) {
             Step::Idle => {}
-            Step::Answering(checked) => self.peers[REMOVER].send(checked),
             Step::Checking(batch) => {
                 self.enter(Step::Confirming(batch));
                 // Without peers, the new step is already complete.
@@ -200,7 +247,8 @@ impl Store {
     fn forget(&mut self, Batch { tombstones, replaced, last }: Batch) {
         // The ids of pruned items share the list with tombstones. Release 0.1.1 ignores them.
         let ids = tombstones.iter().copied().chain(replaced.iter().map(|writers| writers.id));
-        for peer in &mut self.peers {
+        let first = self.lower_peers();
+        for peer in &mut self.peers[first..] {
             peer.send(Body::Forget { tombstones: ids.clone().collect() });
         }
 
@@ -221,28 +269,59 @@ impl Store {
         let are_all_complete = self.local.is_complete()
             && self.peers.iter().all(|peer| peer.session.stage == Stage::Complete);
         let is_idle = self.sweep.step == Step::Idle;
-        self.is_remover() && are_all_complete && is_idle && !self.local.is_disk_full
+
+        // A node may keep keys across the layouts of a move, and must then find their tombstones.
+        let is_moving = self.local.layout.target().is_some();
+        let may_remove = self.local.may_remove(self.local.config.id);
+        may_remove && are_all_complete && is_idle && !is_moving && !self.local.is_disk_full
     }
 
     fn enter(&mut self, step: Step) {
-        self.sweep = Sweep { number: self.sweep.number + 1, step, answered: PeerSet::default() };
-        for peer_index in 0..self.peers.len() {
-            self.flush(peer_index);
+        self.sweep.number = self.sweep.next_number();
+        self.sweep.answered = match step {
+            // Peers with lower ids hold none of the keys, and get no `Check`.
+            Step::Checking(_) => (0..self.lower_peers()).collect(),
+            Step::Idle | Step::Confirming(_) => PeerSet::default(),
+        };
+        self.sweep.step = step;
+
+        if self.sweep.is_flushing() {
+            for peer_index in 0..self.peers.len() {
+                self.send_flush(peer_index, self.sweep.number);
+            }
         }
     }
 
-    fn is_remover(&self) -> bool {
-        self.local.config.replicas.first() == Some(&self.local.config.id)
+    fn is_remover(&self, slot: &Slot) -> bool {
+        slot.peers.iter().all(|peer_index| self.peers[peer_index].id > self.local.config.id)
+    }
+
+    /// Returns the number of peers whose id is below the own one. They come first.
+    fn lower_peers(&self) -> usize {
+        self.peers.partition_point(|peer| peer.id < self.local.config.id)
     }
 
     fn require_remover(&self, peer_index: usize) -> Result<(), Invalid> {
-        if peer_index == REMOVER && !self.is_remover() { Ok(()) } else { Err(Invalid) }
+        let id = self.peers[peer_index].id;
+        if id < self.local.config.id && self.local.may_remove(id) { Ok(()) } else { Err(Invalid) }
+    }
+}
+
+impl Local {
+    /// Returns whether `node` can be the remover of any key. Layout 0 has only one remover.
+    fn may_remove(&self, node: NodeId) -> bool {
+        self.layout.version() > 0 || self.config.replicas.first() == Some(&node)
     }
 }
 
 impl Sweep {
+    const fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
     const fn is_flushing(&self) -> bool {
-        matches!(self.step, Step::Confirming(_) | Step::Answering(_))
+        matches!(self.step, Step::Confirming(_))
     }
 }
 
@@ -251,6 +330,3 @@ impl Sweep {
 fn batch_size(peer: &Peer) -> usize {
     (peer.link.sender.window_bytes() / 2 / size_of::<ItemId>()).min(TOMBSTONES_MAX)
 }
-
-/// The remover's peer index at every other replica. It has the lowest id, so it comes first.
-const REMOVER: usize = 0;

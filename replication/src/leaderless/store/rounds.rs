@@ -1,0 +1,158 @@
+//! Paxos on one key, built from the quorum writes and reads of the store.
+//!
+//! Replicas only merge, so they cannot reject an old ballot. Instead, each *round* writes the key
+//! and then reads it. Of two competing rounds, at least one sees the write of the other. The state
+//! is an ordinary value, so moves, repairs and rebuilds cover it too.
+
+use quorate_core::{Bytes, BytesMut, Instant, Reply, RequestId, Wire as _};
+
+use super::Store;
+use super::versions::Write;
+use crate::Copies;
+use crate::leaderless::item::{self, Value};
+use crate::leaderless::register::{Promise, Proposal, Register};
+use crate::leaderless::{Ballot, Failed, Found, Refused};
+
+/// Accompanies the two requests of a `prepare` or an `accept`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) struct Round {
+    kind: Kind,
+    ballot: Ballot,
+    /// During the read: the id of the write, under which the caller expects the reply.
+    caller: Option<RequestId>,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Kind {
+    Prepare,
+    Accept,
+}
+
+impl Store {
+    /// Begins a linearizable change of `key`, which must be used for nothing else. Takes two round
+    /// trips to a quorum, each with its own timeout.
+    ///
+    /// The reply has a [`ballot`](Found::ballot) and the last accepted value, **which may not be
+    /// chosen yet**. Derive the next value from it, and call [`accept`](Self::accept). To read the
+    /// key, accept the same value again.
+    ///
+    /// Source: Gafni and Lamport, "Disk Paxos" (2003); Rystsov, "`CASPaxos`" (2018).
+    ///
+    /// # Errors
+    ///
+    /// See [`Refused`]. The reply is [`Refused::Preempted`] if another caller has a higher ballot.
+    #[doc(alias("compare and set", "lightweight transaction"))]
+    pub fn prepare(&mut self, now: Instant, key: Bytes) -> Result<RequestId, Refused> {
+        self.update_clock(now);
+        let mut register = self.register(&key)?;
+        let round = register.promised.round.checked_add(1).ok_or(Refused::NoRegister)?;
+        let promise = Promise { round, writer: self.local.identity.writer };
+        register.promised = promise;
+
+        let ballot = Ballot { position: item::position(&key), promise, sequence: 0 };
+        self.begin_round(key, &register, Round { kind: Kind::Prepare, ballot, caller: None })
+    }
+
+    /// Proposes `value` with a ballot from this node. On success, the value is chosen, and the
+    /// reply has a ballot for the next value. Takes two round trips to a quorum.
+    ///
+    /// # Errors
+    ///
+    /// [`Refused::Preempted`] if the ballot is no longer valid, or has been used. After a reply of
+    /// [`Failed::Contended`] or a timeout, the value may still be chosen.
+    pub fn accept(
+        &mut self,
+        now: Instant,
+        key: Bytes,
+        ballot: Ballot,
+        value: Bytes,
+    ) -> Result<RequestId, Refused> {
+        self.update_clock(now);
+        let mut register = self.register(&key)?;
+
+        // Only the writer of a ballot knows for certain whether it has been used.
+        let Ballot { position, promise, sequence } = ballot;
+        let is_own =
+            promise.writer == self.local.identity.writer && position == item::position(&key);
+        if !is_own || register.promised != promise || register.has_used(ballot) {
+            return Err(Refused::Preempted);
+        }
+
+        register.accepted = Some(Proposal { promise, sequence, value });
+        self.begin_round(key, &register, Round { kind: Kind::Accept, ballot, caller: None })
+    }
+
+    /// Handles the end of the write or the read of a round.
+    pub(super) fn continue_round(
+        &mut self,
+        key: &Bytes,
+        round: Round,
+        reply: Reply<Result<Found, Failed>>,
+    ) {
+        let request = round.caller.unwrap_or(reply.request);
+        let outcome = match reply.outcome {
+            Ok(_) if round.caller.is_none() => {
+                // The read takes the place of the write, so backpressure does not apply.
+                let reading = Round { caller: Some(request), ..round };
+                match self.open_request(key.clone(), None, Copies::Quorum, Some(reading)) {
+                    Ok(_) => return,
+                    Err(refused) => Err(refused.into()),
+                }
+            }
+            Ok(found) => round.judge(&found).map_err(Failed::from),
+            Err(failed) => Err(failed),
+        };
+
+        let outcome = match outcome {
+            // The value has been written, so the next proposer may adopt it.
+            Err(Failed::Refused(_)) if round.kind == Kind::Accept => Err(Failed::Contended),
+            other => other,
+        };
+        self.local.outputs.deliver(Reply { request, outcome });
+    }
+
+    /// Returns the local state of a register.
+    fn register(&self, key: &[u8]) -> Result<Register, Refused> {
+        self.local.quorum(key, Copies::Quorum)?;
+        self.admit(key, None)?;
+        // A round cannot wait for a rebuild, which changes the writer id.
+        if !self.local.is_complete() {
+            return Err(Refused::Refilling);
+        }
+        Register::of(&self.peek(key))
+    }
+
+    /// Replaces the local siblings, all of which `register` includes.
+    fn begin_round(
+        &mut self,
+        key: Bytes,
+        register: &Register,
+        round: Round,
+    ) -> Result<RequestId, Refused> {
+        let mut encoded = BytesMut::new();
+        register.encode(&mut encoded);
+        let slot = self.local.table.get(round.ballot.position, &key);
+        let seen = slot.map(|slot| slot.item.siblings().context()).unwrap_or_default();
+        let write = Write { value: Value(Some(encoded.freeze())), seen: Some(seen) };
+
+        self.admit(&key, Some(&write))?;
+        self.open_request(key, Some(write), Copies::Quorum, Some(round))
+    }
+}
+
+impl Round {
+    /// Returns the reply for the caller, given the result of the read.
+    fn judge(self, found: &Found) -> Result<Found, Refused> {
+        let register = Register::of(found)?;
+        if register.promised != self.ballot.promise {
+            return Err(Refused::Preempted);
+        }
+
+        let mut ballot = self.ballot;
+        if self.kind == Kind::Accept {
+            ballot.sequence += 1;
+        }
+        let values = register.accepted.into_iter().map(|proposal| proposal.value).collect();
+        Ok(Found { values, ballot: Some(ballot), ..Found::default() })
+    }
+}
