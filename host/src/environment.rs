@@ -199,6 +199,18 @@ impl Environment {
         self.gate.peers.lock().guests = nodes;
     }
 
+    /// Disconnects `node` and refuses its calls, so that it can answer only at the address that
+    /// the next [`set_peers`](Self::set_peers) gives it.
+    #[doc(hidden)]
+    pub fn set_candidate(&self, node: Option<NodeId>) {
+        let former = std::mem::replace(&mut self.gate.peers.lock().candidate, node);
+        if node != former
+            && let Some(node) = node
+        {
+            self.tcp.remove_peer(node);
+        }
+    }
+
     /// Returns a peer that rejected this node at their last contact, because this node was removed
     /// or has [another directory](Boot::pin_directories).
     ///

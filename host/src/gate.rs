@@ -48,6 +48,8 @@ pub(crate) struct Peers {
     pub(crate) removed: BTreeSet<NodeId>,
     /// Nodes that may connect although they are not peers.
     pub(crate) guests: BTreeSet<NodeId>,
+    /// A peer whose calls are refused, so that a connection proves its address.
+    pub(crate) candidate: Option<NodeId>,
     /// `None` if a peer may have any directory.
     pub(crate) pins: Option<Pins>,
     pub(crate) succession: Succession,
@@ -159,8 +161,12 @@ impl Gate for PeerGate {
         out.freeze()
     }
 
-    fn admits(&self, peer: NodeId, credentials: Option<Bytes>, _is_dialed: bool) -> bool {
+    fn admits(&self, peer: NodeId, credentials: Option<Bytes>, is_dialed: bool) -> bool {
         let mut peers = self.peers.lock();
+        if !is_dialed && peers.candidate == Some(peer) {
+            return false;
+        }
+
         let credentials = credentials.unwrap_or_default();
         let Some(theirs) = self.read(&credentials, peers.own_pin()) else {
             let found = credentials.split(|byte| *byte == 0).next().unwrap_or_default();

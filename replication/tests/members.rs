@@ -136,6 +136,21 @@ async fn harmful_changes_are_refused_and_change_nothing() {
 }
 
 #[tokio::test]
+async fn a_mistyped_address_is_refused_although_the_new_node_dials() {
+    let mistype = async |authority| {
+        let mut log = Log::new(authority).await;
+        log.start(3, &[0, 1, 2, 3]).await;
+        let member = &log.nodes[&0];
+        refused(member.add_member(NodeId(3), log.site.address(4)).await, "correct the address");
+        log.check(&[0, 1, 2]).await;
+
+        finish(async || member.add_member(NodeId(3), log.site.address(3)).await).await;
+        log.check(&[0, 1, 2, 3]).await;
+    };
+    tokio::join!(mistype(None), mistype(Some(Arc::default())));
+}
+
+#[tokio::test]
 async fn an_empty_founder_with_later_peers_begins_no_second_log() {
     let site = Site::new();
     let started = Replica::start_with(node_config(&site, 1, &[1, 2]), |it| tune(it, &[1]));

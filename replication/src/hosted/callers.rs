@@ -83,9 +83,13 @@ impl Callers {
     /// nobody, but either side may call to learn of the removal.
     pub(super) fn update_peers(&self, core: &Combined) {
         let mut peers = core.roster().peers(&core.setup.peers);
-        if let Some(Change::Add { node, address }) = &self.change {
+        let mut candidate = None;
+        if let Some(change @ Change::Add { node, address }) = &self.change {
             peers.insert(*node, address.clone());
+            // The node dials too, and an answer on its own connection would hide a wrong address.
+            candidate = (!core.has_applied(change)).then_some(*node);
         }
+        self.environment.set_candidate(candidate);
 
         let mut guests = core.roster().removed.clone();
         if core.is_removed() {

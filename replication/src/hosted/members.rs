@@ -33,7 +33,9 @@ impl Replica {
     /// # Errors
     ///
     /// [`RequestError::Refused`] for a part of a host, an address or a removed id that cannot be
-    /// used, or a 17th member, and unless the node and a majority of the future members answer.
+    /// used, or a 17th member, and unless the node answers at `address` and a majority of the
+    /// future members answers. Nothing has changed then.
+    ///
     /// `Unknown` if a step takes longer than `append_timeout`, as the copy of a long log does. The
     /// copy continues then. Repeat the call, or undo it with `remove_member`.
     ///
@@ -172,8 +174,14 @@ impl Replica {
             callers.set_change(core, Some(change.clone()));
 
             // The change would cut off a member that runs release 0.1.1.
-            if let Some(node) = core.probe(&change).intersection(&connected).next() {
+            let silent = core.probe(&change);
+            if let Some(node) = silent.intersection(&connected).next() {
                 return Ok(Some(format!("{node} does not answer: upgrade it, or see its status")));
+            }
+            if let Change::Add { node, address } = &change
+                && silent.contains(node)
+            {
+                return Ok(Some(format!("{node} does not answer at {address}: {START_NEW_NODE}")));
             }
             if !core.has_quorum(&change) {
                 return Ok(Some(NO_QUORUM.to_owned()));
@@ -200,8 +208,10 @@ fn unfinished(error: RequestError) -> RequestError {
 pub(super) const FIXED_ON_HOST: &str = "the members of a replica on a host are fixed: a new \
                                         machine takes the id of the one that it replaces";
 
-const NO_QUORUM: &str = "too few nodes answer: start a new one with the `founders` of the log and \
-                         all members as its peers, and remove dead members first";
+const START_NEW_NODE: &str = "correct the address, or start the node there with the `founders` of \
+                              the log and all members as its peers";
+
+const NO_QUORUM: &str = "too few nodes answer: start or remove dead members first";
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
