@@ -16,8 +16,13 @@ impl Roles {
         self.claim = TAG << TAG_SHIFT | age << AGE_SHIFT | random >> (u64::BITS - AGE_SHIFT);
     }
 
-    /// Returns the last generation that may have begun with a take-over, or 0.
-    pub(super) const fn last_take_over(&self) -> Generation {
+    /// Returns the last generation that may have begun with a take-over, or 0. Positions that
+    /// are stored outside the log, such as those of readers, may lie past its end after one.
+    ///
+    /// Each generation that release 0.1.1 has begun counts as a take-over. One that is 4,095 or
+    /// more generations old is forgotten.
+    #[must_use]
+    pub const fn last_take_over(&self) -> Generation {
         // A claim written by 0.1.1 has no tag and does not record take-overs, so assume one.
         if self.claim >> TAG_SHIFT != TAG {
             return self.generation;

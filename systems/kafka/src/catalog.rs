@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use quorate::{NodeId, StateMachine};
+use quorate_replication::Generation;
 use quorate_transactions::streams::{CallError, Producer, Serial};
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +48,12 @@ pub(crate) enum Command {
     Recover {
         survivor: NodeId,
         stored: BTreeSet<LogId>,
+    },
+    /// The leader of `log` in this generation will reuse the offsets from `end` on.
+    FinishTakeOver {
+        log: LogId,
+        generation: Generation,
+        end: i64,
     },
 }
 
@@ -90,6 +97,12 @@ impl StateMachine for Catalog {
             Command::Recover { survivor, stored } => {
                 self.topology = Arc::new(self.topology.recovered(survivor, &stored)?);
                 self.transactions.recover();
+                Ok(Outcome::Done)
+            }
+            Command::FinishTakeOver { log, generation, end } => {
+                Arc::make_mut(&mut self.topology).finish_take_over(log, generation)?;
+                self.groups.lower_offsets(log, end);
+                self.transactions.lower_offsets(log, end);
                 Ok(Outcome::Done)
             }
             Command::TakeProducerIds => {

@@ -18,6 +18,7 @@ mod reader;
 mod retention;
 mod sequencer;
 mod summary;
+mod take_over;
 mod upkeep;
 mod view;
 

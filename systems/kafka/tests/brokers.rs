@@ -144,6 +144,26 @@ async fn a_wrong_join_is_refused() {
 }
 
 #[tokio::test]
+async fn a_join_with_a_silent_address_stalls_nothing_and_can_be_undone() {
+    let mut kafka = Kafka::start(1, QUICK);
+    let ports = Ports::reserve(1).unwrap();
+    let port = ports.addresses()[0].port();
+    let request = AddRaftVoterRequest::default()
+        .with_cluster_id(None)
+        .with_voter_id(2)
+        .with_listeners(vec![Listener::default().with_host(text("127.0.0.1")).with_port(port)]);
+    assert_eq!(kafka.call(1, &request).await.error_code, 7);
+    create_small_topics(&kafka, 2, -1).await;
+    let metadata = kafka.call(1, &all_topics()).await;
+    assert!(partitions(&metadata).all(|it| it.replica_nodes == [1]));
+
+    remove(&kafka, 2, 1).await.unwrap();
+    add(&mut kafka, 2);
+    join(&mut kafka, 2, 1);
+    wait_for_directories(&kafka, 2, 1).await;
+}
+
+#[tokio::test]
 async fn replicas_are_spread_over_racks() {
     let mut kafka = Kafka::start(4, QUICK);
     let racks = ["east", "east", "west", "west"];
@@ -281,7 +301,7 @@ async fn remove(kafka: &Kafka, id: u64, bootstrap: u64) -> Result<String, String
     if output.status.success() { Ok(read(output.stdout)) } else { Err(read(output.stderr)) }
 }
 
-async fn recover(kafka: &mut Kafka, id: u64) -> i32 {
+pub(crate) async fn recover(kafka: &mut Kafka, id: u64) -> i32 {
     kafka.cluster.start(id, &["--recover"]).unwrap();
     exit_code(kafka, id).await
 }

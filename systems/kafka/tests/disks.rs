@@ -300,10 +300,14 @@ async fn kill_all_after_commit(kafka: &mut Kafka, id: u64, index: u64) {
 }
 
 fn corrupt_message(kafka: &Kafka, id: u64, number: i32) {
-    let text = format!("message {number}:");
+    corrupt(kafka, id, format!("message {number}:").as_bytes());
+}
+
+/// Flips a bit at the first place of the log that has `text`.
+pub(crate) fn corrupt(kafka: &Kafka, id: u64, text: &[u8]) {
     for segment in segments(kafka, id) {
         let bytes = fs::read(&segment).unwrap();
-        if let Some(at) = bytes.windows(text.len()).position(|it| it == text.as_bytes()) {
+        if let Some(at) = bytes.windows(text.len()).position(|it| it == text) {
             let file = fs::File::options().write(true).open(segment).unwrap();
             return file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
         }

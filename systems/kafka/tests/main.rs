@@ -11,6 +11,7 @@ mod failover;
 mod groups;
 mod kit;
 mod logs;
+mod losses;
 mod operations;
 mod producers;
 mod racks;

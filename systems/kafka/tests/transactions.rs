@@ -309,12 +309,12 @@ async fn write_history(kafka: &Kafka) -> Producer {
     producer
 }
 
-async fn attach(kafka: &Kafka, producer: &mut Producer, offset: i64) {
+pub(crate) async fn attach(kafka: &Kafka, producer: &mut Producer, offset: i64) {
     let request = producer.attaching(offset);
     assert_eq!(producer.attach(kafka, &request).await, 0);
 }
 
-async fn group_offset(kafka: &Kafka, require_stable: bool) -> Result<i64, i16> {
+pub(crate) async fn group_offset(kafka: &Kafka, require_stable: bool) -> Result<i64, i16> {
     let topic = OffsetFetchRequestTopic::default().with_name(text(TOPIC));
     let request = OffsetFetchRequest::default()
         .with_group_id(text(GROUP))
@@ -338,7 +338,7 @@ async fn join(kafka: &Kafka) -> JoinGroupResponse {
 }
 
 const HISTORY: [&str; 4] = ["1:abort", "2:a", "3:commit", "5:abort"];
-const STABLE: bool = true;
+pub(crate) const STABLE: bool = true;
 
 const TRY_AGAIN: i16 = 14;
 const TRY_OFFSETS_AGAIN: i16 = 3;

@@ -55,6 +55,7 @@ fn changes_of_the_brokers_keep_their_bytes() {
         check::<TopologyChange>(&[b"\x81\xa6Broker\x82\xa2id\x04\xa6change", change].concat());
     }
     check::<Command>(b"\x81\xa7Recover\x82\xa8survivor\x01\xa6stored\x91\x02");
+    check::<Command>(b"\x81\xaeFinishTakeOver\x83\xa3log\x01\xaageneration\x02\xa3end\x03");
     check::<Topology>(
         b"\x89\xa7version\x09\xa7brokers\x81\x01\x83\xa7clients\x82\xa4host\xa1h\xa4port\x01\
           \xabreplication\xa1r\xa4rack\xa1a\xa4down\x90\xa6topics\x80\xa4logs\x80\xa8last_log\x01\

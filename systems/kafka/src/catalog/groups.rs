@@ -92,6 +92,12 @@ impl Groups {
         self.recount();
     }
 
+    pub(super) fn lower_offsets(&mut self, log: LogId, end: i64) {
+        for group in self.by_name.values_mut().filter(|group| group.is_past(log, end)) {
+            Arc::make_mut(group).offsets.entry(log).and_modify(|it| it.offset = end);
+        }
+    }
+
     /// Checks offsets as they join a transaction, because its commit must not fail.
     pub(super) fn check_transactional(&self, commit: &Commit) -> Result<()> {
         let stored = self.get(&commit.group);
@@ -164,6 +170,10 @@ impl StoredGroup {
 
     pub(crate) fn is_unused_since(&self, time: i64) -> bool {
         !self.has_members() && self.used_at < time
+    }
+
+    pub(crate) fn is_past(&self, log: LogId, end: i64) -> bool {
+        self.offsets.get(&log).is_some_and(|it| it.offset > end)
     }
 
     fn add_offsets(&mut self, mut offsets: BTreeMap<LogId, Offset>, at: i64, topology: &Topology) {

@@ -35,7 +35,7 @@ pub(crate) struct Topology {
     /// The brokers that join, leave, or have left.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) phases: BTreeMap<NodeId, Phase>,
-    /// The logs that have had no leader since a recovery. Their primary leads with what it has.
+    /// The logs that have served no client since a recovery. Their primary leads with what it has.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) take_overs: BTreeSet<LogId>,
 }
@@ -197,16 +197,11 @@ impl Topology {
 
     fn propose(&mut self, id: LogId, roles: Roles) -> Result<(), Error> {
         let log = self.logs.get_mut(&id).ok_or(Error::UnknownTopicOrPartition)?;
-        let generation = log.roles.generation;
         if !log.follows_plan(&roles) {
             return Err(Error::FencedLeaderEpoch);
         }
         if !Arc::make_mut(log).roles.compare_and_set(roles) {
             return Err(Error::FencedLeaderEpoch);
-        }
-
-        if log.roles.generation > generation {
-            self.take_overs.remove(&id);
         }
         Ok(())
     }

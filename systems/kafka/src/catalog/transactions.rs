@@ -73,6 +73,12 @@ impl Transactions {
         }
     }
 
+    pub(super) fn lower_offsets(&mut self, log: LogId, end: i64) {
+        for commit in self.pending.values_mut().flatten() {
+            commit.offsets.entry(log).and_modify(|it| it.offset = it.offset.min(end));
+        }
+    }
+
     /// Fences all producers after a recovery, since this state may be older than the logs.
     pub(super) fn recover(&mut self) {
         self.coordinator.recover();
@@ -83,6 +89,12 @@ impl Transactions {
     pub(crate) fn unstable_logs(&self, group: &str) -> BTreeSet<LogId> {
         let commits = self.pending.values().flatten().filter(|commit| commit.group == group);
         commits.flat_map(|commit| commit.offsets.keys().copied()).collect()
+    }
+
+    /// Returns the groups for which an open transaction would commit an offset past `end`.
+    pub(crate) fn groups_past(&self, log: LogId, end: i64) -> impl Iterator<Item = &String> {
+        let is_past = move |it: &&Commit| it.offsets.get(&log).is_some_and(|it| it.offset > end);
+        self.pending.values().flatten().filter(is_past).map(|commit| &commit.group)
     }
 
     pub(crate) fn has_offsets(&self, serial: Serial) -> bool {

@@ -31,13 +31,22 @@ struct Marker {
     offset: i64,
 }
 
+/// One step of the chain. The default ends it.
+#[derive(Default)]
+pub(super) struct Link {
+    /// The offset of the marker.
+    pub(super) offset: i64,
+    /// The first offset of each transaction that is aborted there.
+    pub(super) aborted: Vec<(Serial, i64)>,
+    pub(super) previous: Index,
+}
+
 impl Aborts {
-    /// Loads the markers in `needed`, which must begin above 0 and end with an abort marker. `read`
-    /// returns `None` for an entry that retention or compaction has removed.
+    /// Loads the markers in `needed`, which must begin above 0 and end with an abort marker.
     pub(super) fn load(
         &mut self,
         needed: Range<Index>,
-        read: impl Fn(Index) -> Result<Option<Entry>>,
+        read: impl Fn(Index) -> Result<Link>,
     ) -> Result<()> {
         let last = Index(needed.end.0 - 1);
         if self.first_offsets.len() >= self.capacity {
@@ -47,12 +56,12 @@ impl Aborts {
         // Add the markers that were appended since the last call, and then the older ones.
         let mut next = last;
         while next > self.newest {
-            next = self.insert(read(next)?)?;
+            next = self.insert(read(next)?);
         }
         self.newest = self.newest.max(last);
         let needs_older = self.unloaded >= needed.start;
         while self.unloaded >= needed.start {
-            self.unloaded = self.insert(read(self.unloaded)?)?;
+            self.unloaded = self.insert(read(self.unloaded)?);
         }
 
         if needs_older {
@@ -75,14 +84,23 @@ impl Aborts {
     }
 
     /// Adds a marker, and returns the index of the previous one.
-    fn insert(&mut self, entry: Option<Entry>) -> Result<Index> {
+    fn insert(&mut self, link: Link) -> Index {
+        for (serial, first_offset) in link.aborted {
+            self.first_offsets.insert(Marker { serial, offset: link.offset }, first_offset);
+        }
+        link.previous
+    }
+}
+
+impl Link {
+    /// `entry` is `None` if retention or compaction has removed the marker.
+    pub(super) fn of(entry: Option<Entry>) -> Result<Self> {
         // A marker is removed only after all aborted batches before it.
-        let Some(Entry { mark, content }) = entry else { return Ok(Index(0)) };
+        let Some(Entry { mark, content }) = entry else { return Ok(Self::default()) };
         match content {
             Content::Marker { serial, abort: Some(abort), .. } if abort.previous < mark.index => {
-                let marker = Marker { serial, offset: mark.offset };
-                self.first_offsets.insert(marker, abort.first_offset);
-                Ok(abort.previous)
+                let aborted = vec![(serial, abort.first_offset)];
+                Ok(Self { offset: mark.offset, aborted, previous: abort.previous })
             }
             // A take-over has replaced the log during this read.
             _ => Err(Error::NotLeaderOrFollower),

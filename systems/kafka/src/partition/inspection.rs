@@ -19,7 +19,7 @@ pub(super) struct Findings {
     /// The numbers of corrupt entries since the opening, by their fate.
     pub(super) mended: u64,
     pub(super) given_up: u64,
-    /// Whether the last entry must be given up, which needs a later one with its end offset.
+    /// Whether a loss needs a later entry, for its end offset or for the open transactions.
     pub(super) needs_checkpoint: bool,
 }
 
@@ -93,6 +93,11 @@ fn inspect(partition: &Partition, own_id: NodeId) -> Findings {
             problem => findings.problems.push(problem.to_string()),
         }
     }
+
+    // Only a later checkpoint tells which transaction a lost abort marker has ended.
+    let view = partition.view();
+    let may_be_abort = |index: &Index| view.checkpoint.index < *index && *index <= view.last_abort;
+    findings.needs_checkpoint |= reader.lost().iter().any(may_be_abort);
 
     findings.problems.extend(partition.compaction_failure.lock().clone());
     findings.problems.truncate(PROBLEMS_MAX);

@@ -18,7 +18,8 @@ use tokio::time::sleep;
 use super::reader::Reader;
 use super::sequencer::{Halt, Links, Sequencer};
 use super::{
-    APPENDING_BYTES_MAX, COMMANDS_MAX, Partition, View, compaction, markers, moving, upkeep,
+    APPENDING_BYTES_MAX, COMMANDS_MAX, Partition, View, compaction, markers, moving, take_over,
+    upkeep,
 };
 use crate::broker::{Broker, random};
 use crate::catalog::{Log, LogId, TopologyChange};
@@ -36,6 +37,8 @@ struct Opened {
 /// The facts that outlast one run of a replica.
 struct Past {
     may_take_over: bool,
+    /// Whether the last run has ended because it could not commit the markers after a take-over.
+    has_held_markers: bool,
     /// A log that opens again may still be corrupt, so its failure stays reported.
     failure: Option<String>,
 }
@@ -43,7 +46,11 @@ struct Past {
 /// Runs the replica of a log until it moves away, its topic is deleted, or the broker stops.
 pub(crate) async fn keep_running(broker: Arc<Broker>, mut log: Arc<Log>) {
     let id = log.id;
-    let mut past = Past { may_take_over: broker.take_overs.lock().remove(&id), failure: None };
+    let mut past = Past {
+        may_take_over: broker.take_overs.lock().remove(&id),
+        has_held_markers: false,
+        failure: None,
+    };
     let mut reported = None;
     loop {
         let outcome = run(&broker, Arc::clone(&log), &mut past).await;
@@ -79,8 +86,10 @@ pub(crate) async fn keep_running(broker: Arc<Broker>, mut log: Arc<Log>) {
 
 async fn run(broker: &Arc<Broker>, mut log: Arc<Log>, past: &mut Past) -> Result<(), Failure> {
     let id = log.id;
-    if broker.topology().take_overs.contains(&id) && log.settings.min_in_sync > 1 {
-        // The survivor of a recovery must commit markers alone, or its consumers would stop early.
+    let has_held_markers = std::mem::take(&mut past.has_held_markers);
+    let is_survivor = has_held_markers || broker.topology().take_overs.contains(&id);
+    if is_survivor && log.roles.in_sync.len() < log.settings.min_in_sync {
+        // The only replica left must commit markers alone, or its consumers would stop early.
         Arc::make_mut(&mut log).settings.holds_commits = false;
     }
 
@@ -102,6 +111,10 @@ async fn run(broker: &Arc<Broker>, mut log: Arc<Log>, past: &mut Past) -> Result
         },
         () = wait_for_end(broker, id) => Ok(()),
         () = wait_for_new_settings(broker, &partition.log) => Ok(()),
+        () = take_over::finish_all(broker, &partition, transactions.clone()) => {
+            past.has_held_markers = true;
+            Ok(())
+        }
         never = markers::write_all(broker, &partition, transactions) => match never {},
         never = compaction::run(broker, &partition) => match never {},
         never = assign_roles(broker, &partition) => match never {},
@@ -204,7 +217,9 @@ fn open(broker: &Broker, log: Arc<Log>) -> Result<Opened, Failure> {
     let transactions = links.transactions.subscribe();
     let roles = links.roles.subscribe();
     let proposal = links.proposal.subscribe();
-    let (host, handle) = Host::new(replica, Sequencer::new(broker.id, links), COMMANDS_MAX);
+    let follows_recovery = broker.topology().take_overs.contains(&log.id);
+    let sequencer = Sequencer::new(broker.id, links, follows_recovery);
+    let (host, handle) = Host::new(replica, sequencer, COMMANDS_MAX);
     let appending_bytes = Arc::new(Semaphore::new(APPENDING_BYTES_MAX));
     let findings = Mutex::default();
     let partition = Arc::new(Partition {

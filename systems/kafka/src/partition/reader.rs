@@ -1,5 +1,7 @@
 //! Finds and reads committed entries. Reads block, so they run on threads of their own.
 
+mod lost_abort;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use parking_lot::Mutex;
 use quorate_replication::primary::{Answer, Index};
 use quorate_systems::with_causes;
 
-use super::aborts::Aborts;
+use super::aborts::{Aborts, Link};
 use super::entry::{Content, Entry, LOST, Mark};
 use super::{Isolation, Store, View, leader_epoch};
 use crate::batch::{Batch, TimedOffset};
@@ -118,8 +120,9 @@ impl Reader {
         let needed = first..view.last_abort.next();
         if !aborts.covers(&needed) {
             let read = |index: Index| match self.entries(&mut (index..index.next()), 0) {
-                Err(Error::OffsetOutOfRange) => Ok(None),
-                entries => Ok(entries?.pop()),
+                Err(Error::OffsetOutOfRange) => Link::of(None),
+                Err(_) if self.is_lost(index) => self.rebuild_abort(view, index),
+                entries => Link::of(entries?.pop()),
             };
             Arc::make_mut(&mut aborts).load(needed, read)?;
         }
@@ -237,6 +240,10 @@ impl Reader {
     /// Returns whether a read has failed since the last call.
     pub(super) fn take_new_failure(&self) -> bool {
         self.has_new_failure.swap(false, Ordering::Relaxed)
+    }
+
+    fn is_lost(&self, index: Index) -> bool {
+        self.lost.lock().contains(&index)
     }
 
     fn locate(&self, view: &View, offset: i64) -> Result<Index> {

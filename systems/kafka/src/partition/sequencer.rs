@@ -29,6 +29,8 @@ pub(super) struct Sequencer {
     duty: Duty,
     waiting: BTreeMap<Index, Waiting>,
     pub(super) is_disk_full: bool,
+    /// Whether the next election follows `--recover`, which the roles do not record.
+    follows_recovery: bool,
     links: Links,
 }
 
@@ -36,7 +38,7 @@ pub(super) struct Sequencer {
 pub(super) struct Links {
     pub(super) reader: Arc<Reader>,
     pub(super) view: watch::Sender<View>,
-    /// Like `view`, but wakes only for transactions, so that plain batches wake no further task.
+    /// Like `view`, but wakes only for transactions and new duties, and not for plain batches.
     pub(super) transactions: watch::Sender<View>,
     pub(super) roles: watch::Sender<Roles>,
     pub(super) proposal: watch::Sender<Option<Roles>>,
@@ -69,12 +71,14 @@ enum Duty {
     Following,
     /// The predecessor may have reported any entry as committed, so clients wait until all are.
     Elected,
+    /// The log may have lost its tail. Clients wait until no group is past its end.
+    TakingOver,
     Leading(Box<Leader>),
     Halted,
 }
 
 impl Sequencer {
-    pub(super) fn new(id: NodeId, links: Links) -> Self {
+    pub(super) fn new(id: NodeId, links: Links, follows_recovery: bool) -> Self {
         let view = *links.view.borrow();
         Self {
             id,
@@ -83,6 +87,7 @@ impl Sequencer {
             duty: Duty::Following,
             waiting: BTreeMap::new(),
             is_disk_full: false,
+            follows_recovery,
             links,
         }
     }
@@ -226,7 +231,13 @@ impl Sequencer {
             && has_committed_all
             && status.generation == self.view.generation
         {
-            self.duty = Duty::Leading(Box::new(Leader::new(&self.view, self.summary.clone())));
+            // Only a later entry proves that some leader has finished the last take-over.
+            let is_unfinished = |roles: &Roles| status.last.generation < roles.last_take_over();
+            if self.follows_recovery || replica.roles().is_some_and(is_unfinished) {
+                self.duty = Duty::TakingOver;
+            } else {
+                self.begin_leading();
+            }
         }
 
         self.view.is_working_follower = matches!(self.duty, Duty::Following)
@@ -236,19 +247,34 @@ impl Sequencer {
         self.publish();
     }
 
+    pub(super) fn finish_take_over(&mut self, generation: Generation) {
+        if matches!(self.duty, Duty::TakingOver) && self.view.generation == generation {
+            self.follows_recovery = false;
+            self.begin_leading();
+            self.publish();
+        }
+    }
+
+    fn begin_leading(&mut self) {
+        self.duty = Duty::Leading(Box::new(Leader::new(&self.view, self.summary.clone())));
+    }
+
     fn publish(&mut self) {
+        self.view.is_taking_over = matches!(self.duty, Duty::TakingOver);
         self.view.leadership = match &self.duty {
             Duty::Leading(leader) => {
                 self.view.end_offset = leader.end_offset();
                 Ok(())
             }
-            Duty::Elected => Err(Error::LeaderNotAvailable),
+            Duty::Elected | Duty::TakingOver => Err(Error::LeaderNotAvailable),
             Duty::Following | Duty::Halted => Err(Error::NotLeaderOrFollower),
         };
         let new = self.view;
         self.links.transactions.send_if_modified(|view| {
             let old = std::mem::replace(view, new);
-            old.leadership != new.leadership || old.last_opened != new.last_opened
+            old.leadership != new.leadership
+                || old.last_opened != new.last_opened
+                || old.is_taking_over != new.is_taking_over
         });
         self.links.view.send_if_modified(|view| {
             let old = std::mem::replace(view, new);

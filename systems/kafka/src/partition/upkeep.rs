@@ -87,14 +87,15 @@ impl Upkeep<'_> {
     async fn take_over_after_recovery(&self) {
         let topology = self.broker.topology();
         let Some(log) = topology.logs.get(&self.partition.log.id) else { return };
-        if !topology.take_overs.contains(&log.id) || log.roles.primary != self.broker.id {
+        if !topology.take_overs.contains(&log.id) || log.roles.in_sync != [self.broker.id].into() {
             return;
         }
 
         let generation = log.roles.generation;
         let asking = self.partition.call(move |replica, _, now| {
             // The topology may lag, and a later take-over would lose messages.
-            if replica.status().generation == generation {
+            let status = replica.status();
+            if status.generation == generation && status.role != Role::Primary {
                 replica.take_over(now);
             }
         });

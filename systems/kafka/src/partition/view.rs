@@ -30,6 +30,8 @@ pub(crate) struct View {
     pub(crate) is_exact: bool,
     /// Whether this replica is in sync, and hears its leader.
     pub(crate) is_working_follower: bool,
+    /// Whether this replica will lead as soon as its take-over is finished.
+    pub(crate) is_taking_over: bool,
 }
 
 /// A place between two entries.
@@ -65,6 +67,7 @@ impl View {
             deleted_before: 0,
             is_exact: resume_at == Index(1),
             is_working_follower: false,
+            is_taking_over: false,
         }
     }
 

@@ -7,9 +7,24 @@ use quorate::NodeId;
 use quorate_replication::Generation;
 
 use super::{LogId, Phase, Settings, Topology};
-use crate::errors::Refusal;
+use crate::errors::{Error, Refusal};
 
 impl Topology {
+    /// Refuses a deposed leader, whose log may end before that of its successor.
+    pub(in crate::catalog) fn finish_take_over(
+        &mut self,
+        id: LogId,
+        generation: Generation,
+    ) -> Result<(), Error> {
+        if self.logs.get(&id).is_none_or(|log| log.roles.generation != generation) {
+            return Err(Error::FencedLeaderEpoch);
+        }
+        if self.take_overs.remove(&id) {
+            self.version += 1;
+        }
+        Ok(())
+    }
+
     /// Returns the topology in which `survivor` takes over the logs that it has `stored`. The other
     /// brokers keep their replicas, and are refilled when they return.
     pub(in crate::catalog) fn recovered(
