@@ -1,5 +1,7 @@
 //! Stores with their real files, in simulated worlds.
 
+mod authority;
+mod chain;
 mod laws;
 mod restores;
 mod scaled;
@@ -56,19 +58,48 @@ fn crashes_and_partitions_refuse_no_replica() {
         .run();
 }
 
+#[test]
+fn reads_scans_and_paxos_stay_correct_while_keys_move() {
+    suite("reads_scans_and_paxos_stay_correct_while_keys_move", Scenario::Moves)
+        .must_see(["move finished", "move redirected", "move canceled", "layouts skipped"])
+        .must_see(["Forget", "Scanned", "chosen", "contended", "crash", "partition"])
+        .run();
+}
+
+#[test]
+fn moves_survive_emptied_disks() {
+    suite("moves_survive_emptied_disks", Scenario::Moves)
+        .faults(Faults::all().with(Family::Wipe))
+        .adjust(wipe_only_one_node)
+        .must_see(["move finished", "refilled"])
+        .run();
+}
+
+#[test]
+fn moves_survive_old_copies() {
+    suite("moves_survive_old_copies", Scenario::Moves)
+        .adjust(Plan::add_restores)
+        .must_see(["move finished", "quarantine"])
+        .run();
+}
+
 fn suite(name: &'static str, scenario: Scenario) -> Suite<Stores> {
+    let has_moves = scenario == Scenario::Moves;
     Suite::new(name, Stores { scenario })
-        .nodes(3..=5)
+        .nodes(if has_moves { 5..=5 } else { 3..=5 })
         .clients(3)
         .seeds(campaign::seeds(SEEDS))
-        .workload(|draw| {
+        .workload(move |draw| {
             let mut pick = |end| usize::try_from(draw.below(end)).unwrap();
             // High keys are rare, so that their tombstones are removed.
             let key = pick(KEYS as u64).min(pick(KEYS as u64)).min(pick(KEYS as u64));
             let verbs =
                 [Verb::Get, Verb::Get, Verb::Replace, Verb::Remove, Verb::Put, Verb::Delete];
             // Without `put` and `delete`, the ledger knows exactly which values may go.
-            let verb = verbs[pick(if key.is_multiple_of(2) { 4 } else { 6 })];
+            let mut verb = verbs[pick(if key.is_multiple_of(2) { 4 } else { 6 })];
+            if has_moves && pick(3) == 0 {
+                verb = [Verb::Scan, Verb::Prepare][pick(2)];
+            }
             let copies = COPIES[pick(6)];
             Operation { verb, key, copies, tag: draw.id().unique() }
         })

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use quorate_core::{Bytes, Certainty as _, Instant, NodeId, SplitMix64};
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{Condition, Found, Message};
+use quorate_replication::leaderless::{Condition, Failed, Found, Message, Page, Scan};
 use quorate_sim::{Law, Node, Nodes, World};
 
+use super::authority::Authority;
+use super::chain::{Chain, REGISTER};
 use super::restores::Restores;
 use super::scaled::Printed;
 use super::system::{KEYS, Operation, Stores, Verb, name};
@@ -30,6 +32,8 @@ pub(super) struct Ledger {
     elapsed: Duration,
     seen: BTreeSet<&'static str>,
     restores: Restores,
+    pub(super) authority: Authority,
+    chain: Chain,
 }
 
 #[derive(Clone, Default)]
@@ -54,6 +58,9 @@ struct Run {
     dropped: BTreeSet<u64>,
     /// The size of the store at the last comparison of `values`.
     bytes: u64,
+    layout: u64,
+    /// The messages that a founder has ignored while it knew only the other founders.
+    unknown_senders: u64,
     now: Instant,
     has_met_all: bool,
     /// Whether a request has begun before that.
@@ -69,14 +76,28 @@ struct Kept {
 
 /// A request, and the knowledge of the ledger at its beginning.
 pub(super) struct Begun {
-    operation: Operation,
+    pub(super) operation: Operation,
     step: u64,
     confirmed: BTreeSet<u64>,
     replaced: BTreeSet<u64>,
+    /// A scan is judged as a read of each key that its page covers.
+    reads: Vec<Self>,
+    chosen: Bytes,
 }
 
 impl Ledger {
     pub(super) fn begin(&mut self, node: NodeId, operation: Operation, former: &Found) -> Begun {
+        let mut reads = Vec::new();
+        if operation.verb == Verb::Scan {
+            for key in 0..KEYS {
+                reads.push(self.begin(
+                    node,
+                    Operation { verb: Verb::Get, key, ..operation },
+                    former,
+                ));
+            }
+        }
+
         self.step += 1;
         let run = self.runs.entry(node).or_default();
         run.is_early |= !run.has_met_all;
@@ -87,7 +108,7 @@ impl Ledger {
         let key = &mut self.keys[operation.key];
         let is_alone = key.overwrites.is_empty();
         let replaced = match operation.verb {
-            Verb::Get => BTreeSet::new(),
+            Verb::Get | Verb::Scan | Verb::Prepare | Verb::Accept => BTreeSet::new(),
             Verb::Replace | Verb::Remove => tags(former),
             Verb::Put | Verb::Delete => {
                 key.untouched.clear();
@@ -99,7 +120,9 @@ impl Ledger {
         if is_alone && matches!(operation.verb, Verb::Put | Verb::Replace) {
             key.untouched.insert(operation.tag);
         }
-        Begun { operation, step: self.step, confirmed: key.confirmed.clone(), replaced }
+        let confirmed = key.confirmed.clone();
+        let chosen = self.chain.longest.clone();
+        Begun { operation, step: self.step, confirmed, replaced, reads, chosen }
     }
 
     /// Returns the last reply for `key`, and sometimes an old one.
@@ -121,6 +144,46 @@ impl Ledger {
         Some((kept.from, kept.message.clone()))
     }
 
+    fn note_append(
+        &mut self,
+        begun: &Begun,
+        outcome: &Result<Found, Failed>,
+    ) -> Result<(), String> {
+        let Operation { verb, tag, .. } = begun.operation;
+        match outcome {
+            Ok(found) if verb == Verb::Accept && !self.restores.has_broken_quorums => {
+                self.seen.insert("chosen");
+                self.chain.note_chosen(&begun.chosen, tag, found)?;
+            }
+            Err(Failed::Contended) => _ = self.seen.insert("contended"),
+            Err(failed) if failed.is_definite() => _ = self.chain.refused.insert(tag),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn note_page(&mut self, begun: &Begun, page: &Page) -> Result<(), String> {
+        let scan = begun.operation.scan();
+        let has = |scan: &Scan, key: &Bytes| *key >= scan.start && Some(key) < scan.end.as_ref();
+        let is_covered =
+            |key: &Bytes| has(&scan, key) && !page.next.as_ref().is_some_and(|next| has(next, key));
+
+        let keys: Vec<_> = page.entries.iter().map(|(key, _)| key.clone()).collect();
+        let is_ordered = keys.is_sorted_by(|one, next| (one > next) == scan.is_reversed);
+        if !is_ordered || keys.len() > scan.limit || !keys.iter().all(is_covered) {
+            return Err(format!("{keys:?} is no page of {scan:?}"));
+        }
+
+        let mut entries = BTreeMap::from_iter(page.entries.clone());
+        for read in begun.reads.iter().filter(|read| is_covered(&name(read.operation.key))) {
+            self.note_success(
+                read,
+                &entries.remove(&name(read.operation.key)).unwrap_or_default(),
+            )?;
+        }
+        Ok(())
+    }
+
     fn note_success(&mut self, begun: &Begun, found: &Found) -> Result<(), String> {
         let Operation { verb, key, copies, tag } = begun.operation;
         let key = &mut self.keys[key];
@@ -138,6 +201,8 @@ impl Ledger {
             }
             let count = match copies {
                 Copies::Number(count) => count,
+                // The smallest range of a layout has two replicas.
+                Copies::Quorum | Copies::All if self.authority.layout.is_some() => 2,
                 Copies::Quorum => self.runs.len() / 2 + 1,
                 Copies::All => self.runs.len(),
                 _ => 1,
@@ -204,7 +269,7 @@ impl Law<Stores> for SharedLedger {
     }
 
     fn booted(&mut self, node: &Node<Stores>) {
-        node.application.ledger.get_or_init(|| Arc::clone(&self.0));
+        node.core.ledger.get_or_init(|| Arc::clone(&self.0));
         let mut ledger = self.lock();
         ledger.runs.insert(node.id, Run::default());
         if node.core.store.stats().rollbacks > 0 {
@@ -235,7 +300,8 @@ impl Law<Stores> for SharedLedger {
         ledger.sent += 1;
         if ledger.sent.is_multiple_of(7) {
             let text = message.to_string();
-            ledger.seen.extend(["Forget", "Item", "Part"].iter().filter(|it| text.contains(**it)));
+            let words = ["Forget", "Item", "Part", "Scanned"];
+            ledger.seen.extend(words.iter().filter(|it| text.contains(**it)));
             let kept = Kept { from: node.id, message: message.clone(), elapsed: ledger.elapsed };
             ledger.messages.entry(to).or_default().push(kept);
         }
@@ -245,9 +311,14 @@ impl Law<Stores> for SharedLedger {
     fn delivered(&mut self, node: &Node<Stores>, Printed(reply): &Printed) -> Result<(), String> {
         let mut ledger = self.lock();
         let (_, begun) = &node.application.open[&reply.request];
+        if matches!(begun.operation.verb, Verb::Prepare | Verb::Accept) {
+            return ledger.note_append(begun, &reply.outcome);
+        }
+
         let key = &mut ledger.keys[begun.operation.key];
         key.overwrites.remove(&begun.operation.tag);
         match &reply.outcome {
+            Ok(Found { page: Some(page), .. }) => return ledger.note_page(begun, page),
             Ok(found) => return ledger.note_success(begun, found),
             Err(failed) if failed.is_definite() => _ = key.gone.insert(begun.operation.tag, 0),
             Err(_) => {}
@@ -268,11 +339,15 @@ impl Law<Stores> for SharedLedger {
     fn check(&mut self, _: &Nodes<Stores>, node: &Node<Stores>) -> Result<(), String> {
         let store = &node.core.store;
         let stats = store.stats();
-        if stats.ignored_messages + stats.reused_versions > 0 {
-            return Err(format!("correct peers cause {stats:?}"));
-        }
         let ledger = &mut *self.lock();
         let status = store.status();
+        let run = ledger.runs.entry(node.id).or_default();
+        if status.layout == 0 && ledger.authority.layout.is_some() {
+            run.unknown_senders = stats.ignored_messages;
+        }
+        if stats.ignored_messages > run.unknown_senders || stats.reused_versions > 0 {
+            return Err(format!("correct peers cause {stats:?}"));
+        }
         if stats.rollbacks > 0 {
             if !ledger.restores.victims.contains(&node.id) {
                 return Err("a good disk counts as an old copy".to_owned());
@@ -290,6 +365,13 @@ impl Law<Stores> for SharedLedger {
             ledger.elapsed += now.saturating_duration_since(run.now);
         }
         run.now = now;
+        // Keys that have moved away may return. The laws of reads judge their values.
+        if run.layout != status.layout {
+            run.layout = status.layout;
+            run.values.clear();
+            run.dropped.clear();
+        }
+
         let bytes = status.bytes;
         // A repair sets values aside, and may then copy them from another peer.
         let is_repaired = stats.rollbacks > 0 && status.condition != Condition::Complete;
@@ -297,7 +379,8 @@ impl Law<Stores> for SharedLedger {
             return Ok(());
         }
         run.bytes = bytes;
-        let values: BTreeSet<_> = store.iter(None).flat_map(|(_, found)| tags(&found)).collect();
+        let keys = store.iter(None).filter(|(key, _)| *key != REGISTER);
+        let values: BTreeSet<_> = keys.flat_map(|(_, found)| tags(&found)).collect();
         run.dropped.extend(run.values.difference(&values));
         run.values = values;
         match run.values.intersection(&run.dropped).find(|tag| !ledger.restores.may_return(**tag)) {
@@ -307,7 +390,8 @@ impl Law<Stores> for SharedLedger {
     }
 
     fn seen(&self) -> Vec<&'static str> {
-        self.lock().seen.iter().copied().collect()
+        let ledger = self.lock();
+        ledger.seen.union(&ledger.authority.seen).copied().collect()
     }
 }
 
@@ -315,24 +399,36 @@ impl Law<Stores> for SharedLedger {
 pub(super) fn converged(world: &World<Stores>) -> Result<(), String> {
     let ledger = world.law::<SharedLedger>().unwrap().lock();
     let store = |id| world.node(id).map(|it| &it.core.store).ok_or_else(|| format!("{id} is down"));
-    for id in world.nodes().ids() {
-        let status = store(*id)?.status();
+    let layout = match &ledger.authority.layout {
+        Some(layout) => layout,
+        None => store(NodeId(1))?.layout(),
+    };
+
+    for id in layout.members() {
+        let status = store(id)?.status();
         let work = status.tombstones + status.hints + status.requests;
-        if status.condition != Condition::Complete || work > 0 {
+        let is_moving = layout.target().is_some() || status.layout != layout.version();
+        if status.condition != Condition::Complete || work > 0 || is_moving {
             return Err(format!("{id} is not idle: {status}"));
         }
-        for (index, key) in ledger.keys.iter().enumerate() {
-            let found = store(*id)?.peek(&name(index));
-            if found != store(NodeId(1))?.peek(&name(index)) {
-                return Err(format!("k{index} differs between n1 and {id}"));
-            }
-            let values = tags(&found);
-            key.check_read(u64::MAX, &key.confirmed, &values, &ledger.restores)?;
+    }
 
-            let mut missing = key.untouched.difference(&values);
-            if let Some(tag) = missing.find(|tag| ledger.restores.must_survive(**tag)) {
-                return Err(format!("k{index} lacks {tag}, of which a copy has survived"));
+    for (index, key) in ledger.keys.iter().enumerate() {
+        let replicas = layout.current().replicas(&name(index));
+        let first = *replicas.first().unwrap();
+        let found = store(first)?.peek(&name(index));
+        for id in layout.members() {
+            let expected = if replicas.contains(&id) { &found } else { &Found::default() };
+            if store(id)?.peek(&name(index)) != *expected {
+                return Err(format!("k{index} is not {expected} at {id}"));
             }
+        }
+
+        let values = tags(&found);
+        key.check_read(u64::MAX, &key.confirmed, &values, &ledger.restores)?;
+        let mut missing = key.untouched.difference(&values);
+        if let Some(tag) = missing.find(|tag| ledger.restores.must_survive(**tag)) {
+            return Err(format!("k{index} lacks {tag}, of which a copy has survived"));
         }
     }
     Ok(())

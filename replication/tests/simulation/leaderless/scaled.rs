@@ -1,16 +1,21 @@
 //! A store whose clock runs faster than that of its world, and whose replies can be printed.
 
+use std::cell::OnceCell;
 use std::convert::Infallible;
 use std::fmt;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::{FetchId, Instant, NodeId, Output, OutputOf, Protocol, Reply, WriteId};
 use quorate_replication::leaderless::{Condition, Failed, Found, Message, Record, Store};
 
+use super::laws::Ledger;
+
 pub(super) struct Scaled {
     pub(super) store: Store,
     pub(super) speed: u64,
     pub(super) started_at: Instant,
+    pub(super) ledger: OnceCell<Arc<Mutex<Ledger>>>,
 }
 
 #[derive(Clone)]
@@ -49,7 +54,11 @@ impl Protocol for Scaled {
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        self.store.handle_timeout(self.time(now));
+        let now = self.time(now);
+        if let Some(ledger) = self.ledger.get() {
+            ledger.lock().unwrap().authority.finish(&mut self.store, now);
+        }
+        self.store.handle_timeout(now);
     }
 
     fn poll_output(&mut self) -> Option<OutputOf<Self>> {

@@ -3,7 +3,6 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::witness::Witness as _;
@@ -11,12 +10,14 @@ use quorate_core::{
     Bytes, BytesMut, Instant, NodeId, Protocol as _, RequestId, SplitMix64, Storage as _, Wire as _,
 };
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{self, Config, Found, Message, Record, Store};
+use quorate_replication::leaderless::{self, Config, Found, Message, Record, Scan, Store};
 use quorate_sim::{Boot, Disk, Done, Invoked, Node, OpId, Refused, Remedy, System};
 use quorate_wal::data_dir::{DataDir, OnRollback, Run, RunConfig};
 use quorate_wal::{OpenError, Preallocate, RecordStore, Wal};
 
-use super::laws::{Begun, Ledger};
+use super::authority::FOUNDERS;
+use super::chain::{self, REGISTER};
+use super::laws::Begun;
 use super::scaled::{Printed, Scaled};
 use crate::simulation::claims;
 
@@ -32,6 +33,8 @@ pub(super) enum Scenario {
     Claims,
     /// For the stores, each second of the world lasts six hours. Tombstones stay for one.
     Days,
+    /// Like `Seconds`, while nodes join and leave, and ranges move between them.
+    Moves,
     Defaults,
 }
 
@@ -53,11 +56,15 @@ pub(super) enum Verb {
     Replace,
     /// The same, without a value.
     Remove,
+    /// One page, upward or downward from the key.
+    Scan,
+    /// The two steps of an append to the register, whatever the key.
+    Prepare,
+    Accept,
 }
 
 #[derive(Default)]
 pub(super) struct Clients {
-    pub(super) ledger: OnceCell<Arc<Mutex<Ledger>>>,
     pub(super) open: BTreeMap<RequestId, (OpId, Begun)>,
     /// Whether each request without a client has succeeded.
     pub(super) outcomes: Vec<bool>,
@@ -74,6 +81,11 @@ impl Stores {
             Scenario::Defaults => return config,
             Scenario::Seconds | Scenario::Claims => config.tombstone_age = Duration::ZERO,
             Scenario::Days => {}
+            Scenario::Moves => {
+                config.tombstone_age = Duration::ZERO;
+                config.replicas = FOUNDERS.into();
+                config.is_joining = !FOUNDERS.contains(&boot.id());
+            }
         }
         let beat = Duration::from_millis((100 + boot.tuning_number() % 200) * self.speed());
         config.exchange_interval = beat;
@@ -130,7 +142,8 @@ impl System for Stores {
         let records: Vec<_> = storage.replay().collect::<Result<_, _>>().map_err(Refused::new)?;
         let store = Store::new(self.config(boot), records, boot.seed(), Instant::default());
         let store = store.map_err(Refused::new)?;
-        Ok((Scaled { store, speed: self.speed(), started_at: boot.now() }, storage))
+        let ledger = OnceCell::new();
+        Ok((Scaled { store, speed: self.speed(), started_at: boot.now(), ledger }, storage))
     }
 
     fn invoke(
@@ -142,11 +155,15 @@ impl System for Stores {
     ) -> Invoked {
         let Operation { verb, key, copies, tag } = *operation;
         let now = node.core.time(node.now());
-        let mut ledger = node.application.ledger.get().unwrap().lock().unwrap();
+        let mut ledger = node.core.ledger.get().unwrap().lock().unwrap();
         let mut random = SplitMix64::new(tag);
         let store = &mut node.core.store;
         if let Some((from, message)) = ledger.old_message(node.id, &mut random) {
             store.handle_message(now, from, message);
+        }
+        if self.scenario == Scenario::Moves {
+            // A redirected operation must not repeat its change at every node.
+            ledger.authority.disturb(store, now, &mut SplitMix64::new(now.as_nanos()));
         }
 
         let former = ledger.former_reply(key, &mut random);
@@ -159,6 +176,8 @@ impl System for Stores {
             Verb::Delete => store.delete(now, name(key), copies),
             Verb::Replace => store.replace(now, name(key), Some(value), seen, copies),
             Verb::Remove => store.replace(now, name(key), None, seen, copies),
+            Verb::Scan => store.scan(now, operation.scan(), copies),
+            Verb::Prepare | Verb::Accept => store.prepare(now, REGISTER),
         };
         assert_ne!(begun, Err(leaderless::Refused::ForeignContext));
         let Ok(request) = begun else { return Invoked::redirect(None) };
@@ -170,8 +189,18 @@ impl System for Stores {
         if self.scenario == Scenario::Defaults {
             return node.application.outcomes.push(reply.outcome.is_ok());
         }
-        let (id, _) = node.application.open.remove(&reply.request).expect("there is one reply");
+        let (id, mut begun) =
+            node.application.open.remove(&reply.request).expect("there is one reply");
         match reply.outcome {
+            Ok(found) if begun.operation.verb == Verb::Prepare => {
+                let now = node.core.time(node.now());
+                let value = chain::append(&found, begun.operation.tag);
+                begun.operation.verb = Verb::Accept;
+                match node.core.store.accept(now, REGISTER, found.ballot.unwrap(), value) {
+                    Ok(request) => _ = node.application.open.insert(request, (id, begun)),
+                    Err(_) => done.info(id),
+                }
+            }
             Ok(found) => done.ok(id, found),
             Err(_) => done.info(id),
         }
@@ -188,6 +217,18 @@ impl System for Stores {
 
     fn damage(&self, message: &Message, random: &mut SplitMix64) -> Option<Message> {
         quorate_sim::damage(message, crc32fast::hash, random)
+    }
+}
+
+impl Operation {
+    pub(super) fn scan(&self) -> Scan {
+        let mut random = SplitMix64::new(self.tag);
+        let scan = if random.below(2) == 0 {
+            Scan::new(name(self.key)..REGISTER)
+        } else {
+            Scan::new(..=name(self.key)).reversed()
+        };
+        scan.limit(1 << random.below(4))
     }
 }
 
