@@ -12,7 +12,9 @@ use libfuzzer_sys::fuzz_target;
 use quorate_core::{Instant, NodeId, Output, Protocol as _, Wire as _, WriteId};
 use quorate_fuzz::check_decoder;
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{Config, Context, Message, Record, Store};
+use quorate_replication::leaderless::{
+    Ballot, Config, Context, Message, Placement, Record, Scan, Store,
+};
 
 fuzz_target!(|input: &[u8]| {
     // A deletion of 1 byte takes 32, in a vector that doubles.
@@ -28,7 +30,7 @@ fuzz_target!(|input: &[u8]| {
     let handshake = [0, 0, 0, 1, 0, 0].repeat(12);
     for step in handshake.chunks_exact(3).chain(input.chunks_exact(3)) {
         let id = usize::from(step[0] % 2);
-        let action = step[0] / 2 % 10;
+        let action = step[0] / 2 % 15;
         now = now + Duration::from_millis(if action == 3 { 1000 } else { 1 });
         nodes[id].step(now, action, step[1], step[2]);
         let sent = nodes[id].poll();
@@ -51,13 +53,14 @@ struct Node {
     inbox: VecDeque<Message>,
     /// The records of former runs have the write 0.
     log: Vec<(WriteId, Record)>,
+    ballot: Option<Ballot>,
 }
 
 impl Node {
     fn start(id: u64, records: Vec<Record>, now: Instant) -> Self {
         let store = Store::new(config(id), records.clone(), 0, now).expect("the records fit");
         let log = records.into_iter().map(|record| (WriteId(0), record)).collect();
-        Self { id, store, inbox: VecDeque::new(), log }
+        Self { id, store, inbox: VecDeque::new(), log, ballot: None }
     }
 
     fn step(&mut self, now: Instant, action: u8, first: u8, second: u8) {
@@ -78,6 +81,15 @@ impl Node {
             6 => _ = self.store.delete(now, key, copies),
             7 => _ = self.store.get(now, key, copies),
             8 => self.store.handle_storage_full(now, first.is_multiple_of(2)),
+            10 => _ = self.store.scan(now, Scan::new(key..).limit(2), copies),
+            11 => _ = self.store.scan(now, Scan::new(..key).reversed().limit(2), copies),
+            12 => _ = self.store.prepare(now, key),
+            13 => {
+                if let Some(ballot) = self.ballot {
+                    _ = self.store.accept(now, key, ballot, value);
+                }
+            }
+            14 => self.change_layout(now, key, second),
             _ if first.is_multiple_of(4) => *self = Self::start(self.id, Vec::new(), now),
             _ => {
                 let first_needed = self.store.first_needed();
@@ -87,6 +99,22 @@ impl Node {
                 *self = restarted;
             }
         }
+    }
+
+    /// Finishes a move, or begins one in which the keys from `first` on have other replicas.
+    fn change_layout(&mut self, now: Instant, first: Bytes, bits: u8) {
+        let mut layout = self.store.layout().clone();
+        if let Some(copied) = self.store.copied_version() {
+            layout.finish_move(copied);
+        } else {
+            let nodes = |bits: u8| (0..2).filter(move |id| bits >> id & 1 == 1).map(NodeId);
+            let ranges =
+                [(Bytes::new(), nodes(bits).collect()), (first, nodes(bits >> 2).collect())];
+            let mut target = Placement::new(nodes(bits | bits >> 2));
+            _ = target.insert(Bytes::new(), ranges.into());
+            _ = layout.move_to(target);
+        }
+        self.store.set_layout(now, layout);
     }
 
     fn receive(&mut self, now: Instant, offset: u8, flipped_bits: u8) {
@@ -106,7 +134,8 @@ impl Node {
             match output {
                 Output::Send { message, .. } => sent.push(message),
                 Output::Persist { write, record } => self.log.push((write, record)),
-                Output::Deliver(_) | Output::Event(_) => {}
+                Output::Deliver(reply) => self.ballot = reply.outcome.ok().and_then(|it| it.ballot),
+                Output::Event(_) => {}
             }
         }
         sent

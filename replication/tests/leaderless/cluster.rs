@@ -8,13 +8,15 @@ use quorate_core::{
 };
 use quorate_replication::Copies;
 use quorate_replication::leaderless::{
-    Config, Context, Failed, Found, Message, Record, Refused, Store,
+    Config, Context, Failed, Found, Layout, Message, Placement, Record, Refused, Store,
 };
 
 #[derive(Clone)]
 pub(crate) struct Cluster {
     pub(super) now: Instant,
     pub(super) config: Config,
+    /// The last committed layout.
+    pub(super) layout: Layout,
     pub(super) nodes: BTreeMap<u64, Node>,
     /// The directions that lose messages, and those that hold them back.
     pub(super) cut: BTreeSet<(u64, u64)>,
@@ -66,6 +68,7 @@ impl Cluster {
         config.tombstone_age = Duration::from_secs(5);
         Self {
             now: Instant::default(),
+            layout: Layout::new(config.replicas.clone()),
             config,
             nodes: (1..=count).map(|id| (id, Node::default())).collect(),
             cut: BTreeSet::new(),
@@ -88,6 +91,7 @@ impl Cluster {
         self.crash(id);
         let mut config = self.config.clone();
         config.id = NodeId(id);
+        config.is_joining |= !config.replicas.contains(&config.id);
         let records = self.node(id).log.iter().map(|(_, record)| through_wire(record));
         self.node(id).store = Some(Store::new(config, records, seed, now).unwrap());
         self.settle();
@@ -106,6 +110,38 @@ impl Cluster {
     pub(super) fn restore(&mut self, id: u64, backup: &Self) {
         self.node(id).log.clone_from(&backup.nodes[&id].log);
         self.crash(id);
+    }
+
+    /// Starts a node with the next id, which is no member yet.
+    pub(super) fn add_node(&mut self) {
+        let id = self.nodes.len() as u64 + 1;
+        self.nodes.insert(id, Node::default());
+        self.start(id);
+    }
+
+    /// Commits a change of the layout, and tells only the node `id`.
+    pub(super) fn commit(&mut self, id: u64, change: impl FnOnce(&mut Layout)) {
+        change(&mut self.layout);
+        let now = self.now;
+        let layout = self.layout.clone();
+        self.store(id).set_layout(now, layout);
+        self.settle();
+    }
+
+    pub(super) fn begin_move(&mut self, id: u64, target: Placement) {
+        self.commit(id, |layout| layout.move_to(target).unwrap());
+    }
+
+    pub(super) fn finish_move(&mut self, id: u64) {
+        self.run(2);
+        let copied = self.store(id).copied_version().expect("all members have copied");
+        self.commit(id, |layout| assert!(layout.finish_move(copied)));
+        self.run(1);
+    }
+
+    pub(super) fn move_to(&mut self, id: u64, target: Placement) {
+        self.begin_move(id, target);
+        self.finish_move(id);
     }
 
     pub(super) fn separate(&mut self, one: u64, other: u64) {
@@ -303,6 +339,23 @@ impl Cluster {
             *trace += &format!("n{id}: {}\n", line());
         }
     }
+}
+
+/// Returns ranges from a text such as `":12 m:23"`, where the keys from `m` on are at n2 and n3.
+pub(super) fn ranges(text: &str) -> BTreeMap<Bytes, BTreeSet<NodeId>> {
+    let ranges = text.split(' ').map(|range| range.split_once(':').unwrap());
+    ranges.map(|(first, replicas)| (bytes(first), ids(replicas))).collect()
+}
+
+/// Returns a placement of the replicas of these [`ranges`].
+pub(super) fn placement(text: &str) -> Placement {
+    let mut placement = Placement::new(ranges(text).into_values().flatten());
+    placement.insert(Bytes::new(), ranges(text)).unwrap();
+    placement
+}
+
+pub(super) fn ids(digits: &str) -> BTreeSet<NodeId> {
+    digits.bytes().map(|digit| NodeId((digit - b'0').into())).collect()
 }
 
 /// Returns the values, sorted.

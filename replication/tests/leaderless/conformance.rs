@@ -4,8 +4,9 @@ use std::fmt::Display;
 
 use quorate_core::{Instant, NodeId, Wire};
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{Condition, Config, Context, Message, Record, Store};
+use quorate_replication::leaderless::{Condition, Config, Context, Layout, Message, Record, Store};
 
+use super::cluster::{Cluster, encode, ids, placement};
 use crate::conformance::{from_hex, reread};
 
 #[test]
@@ -51,6 +52,44 @@ fn the_records_of_a_repair_keep_their_meaning() {
     ] {
         assert_eq!(reread::<Record>(hex).to_string(), text);
     }
+}
+
+#[test]
+fn layouts_and_scans_keep_their_meaning() {
+    let members = "02 0100 0201";
+    let current = "0101 01 00 00 01 00 0101";
+    let target = "020102 01 00 00 02 00 0101 016b 0102";
+    let stored = format!("01 01 00 {members} {current} 00 01 01 {target} 00");
+    let mut layout = Layout::new(ids("1"));
+    layout.move_to(placement(":1 k:2")).unwrap();
+    assert_eq!(encode(&layout), from_hex(&stored));
+
+    for (hex, text) in [
+        (&*format!("010a 01 0100000000000000 00 {stored}"), "layout 1 former=0"),
+        ("0109 01 03 0700000000000000 02 01 0103 000000 05 03", "no member floor=2 epochs=3"),
+    ] {
+        assert_eq!(reread::<Record>(hex).to_string(), text);
+    }
+
+    let header = "01 0100000000000000 0200000000000000 00";
+    for (hex, text) in [
+        ("09 0700000000000000 05 0800000000000000", "Open layout=5"),
+        (&format!("0a 0700000000000000 {stored}"), "Layout 1"),
+        ("07 00 02 11 0f ffffffffffffffffff01", "Copied, KnowsScans"),
+        ("07 00 01 12 03 0161 01 017a 01 0a 01 0900000000000000", "Scan except=1"),
+        ("07 00 01 13 03 01 016d 01 0900000000000000 00", "Scanned items=0 lacking=1"),
+    ] {
+        assert_eq!(reread::<Message>(&format!("{header} {hex}")).to_string(), text);
+    }
+}
+
+#[test]
+fn a_stored_register_keeps_its_meaning() {
+    let promise = "0200000000000000 0700000000000000";
+    let stored = from_hex(&format!("70617801 {promise} 01 {promise} 00 03 726564"));
+    let mut cluster = Cluster::new(1);
+    cluster.request(1, |store, now| store.put(now, "k".into(), stored, Copies::One)).unwrap();
+    assert_eq!(cluster.prepare(1).unwrap().values, ["red"]);
 }
 
 fn read<T: Display + Wire>(lines: &str) -> Vec<T> {

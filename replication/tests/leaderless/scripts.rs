@@ -3,14 +3,17 @@
 //! ```text
 //! nodes 3                         a new store, whose tombstones stay for 5 s
 //! put n1 k red copies=quorum      also `get n1 k`, `delete n1 k`; `repeat=N` makes a long value
+//! scan n1                         the first page of all keys
+//! add, move n1 124, finish n1     starts a node; n1 begins a move to n1, n2 and n4; n1 finishes it
 //! crash n1, restart n1, wipe n1, isolate n1, heal, run 5s, status
 //! ```
 
 use std::error::Error;
 
 use goldenscript::{Command, Context, Runner};
+use quorate_replication::leaderless::{Placement, Scan};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, ids};
 use crate::scripts::{copies, number};
 
 impl Runner for Cluster {
@@ -31,6 +34,10 @@ impl Runner for Cluster {
             "get" => _ = self.get(first, key, copies),
             "put" => _ = self.put(first, key, &value, copies),
             "delete" => _ = self.delete(first, key, copies),
+            "scan" => _ = self.scan(first, Scan::new(..), copies),
+            "add" => self.add_node(),
+            "move" => self.begin_move(first, Placement::replicated(ids(key))),
+            "finish" => self.finish_move(first),
             "crash" => self.crash(first),
             "restart" => self.start(first),
             "wipe" => self.wipe(first),
