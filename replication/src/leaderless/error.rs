@@ -39,7 +39,7 @@ pub enum LayoutError {
     /// One prefix begins with the other. A new layout has a space with the empty prefix.
     #[error("the space overlaps another: use another prefix, or drop the other space first")]
     Overlap,
-    /// A range is missing, or has no replica that is a member.
+    /// The first range is missing, or a range has no replica.
     #[error(
         "some keys would have no replica: begin at the empty key, and give each range a member"
     )]
@@ -48,6 +48,12 @@ pub enum LayoutError {
     #[error("{node} is a replica of a range: add it to the nodes of the placement")]
     UnknownNode {
         /// The replica.
+        node: NodeId,
+    },
+    /// The target of a move has a node that was expelled from the current placement.
+    #[error("{node} is expelled: finish a move without it, before you add it again")]
+    Expelled {
+        /// The expelled node.
         node: NodeId,
     },
     /// The target of a move lacks a space, or has a new one.

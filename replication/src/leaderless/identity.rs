@@ -153,13 +153,15 @@ impl Identity {
     /// Returns whether `layout` reveals a rollback. No move finishes without the report of each
     /// member, so this disk has lost what it had copied.
     pub(super) fn has_missed_move(&self, layout: &Layout) -> bool {
-        self.condition == Condition::Complete && self.copied_version < layout.copied_version
+        self.condition == Condition::Complete && self.copied_version < layout.last_finished_move
     }
 
     /// Returns an estimate of the encoded length.
     pub(super) fn size(&self) -> usize {
         let writers: usize = self.evidence.unmet.values().map(|unmet| unmet.writers.len()).sum();
-        USUAL_BYTES + size_of::<u64>() * (writers + self.evidence.new_writers.len())
+        let further_members = self.epochs.len().saturating_sub(USUAL_MEMBERS);
+        USUAL_BYTES
+            + size_of::<u64>() * (further_members + writers + self.evidence.new_writers.len())
     }
 
     /// Returns the current writer id, and those used since any peer last checked this disk.
@@ -281,3 +283,4 @@ const WRITERS_MAX: usize = 256;
 
 /// The approximate encoded size of an identity with a few replicas and no evidence.
 const USUAL_BYTES: usize = 32;
+const USUAL_MEMBERS: usize = 5;

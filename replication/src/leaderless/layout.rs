@@ -21,7 +21,8 @@ use super::{LayoutError, Placement, Scan};
 ///            the version that created each space, 0 | 1 and the move, length, attachment
 /// members    count, then each id and the version at which it joined
 /// move       the version at which it began, placement
-/// placement  nodes, count, then each prefix and the index of its ranges; new ranges follow it
+/// placement  nodes, count, then each prefix and the index of its ranges;
+///            an index that was not seen before is followed by its ranges
 /// ranges     count, then each first key and its nodes
 /// nodes      count, ids
 /// ```
@@ -57,7 +58,7 @@ pub struct Layout {
     /// The version that created each space, by prefix.
     created: BTreeMap<Bytes, u64>,
     /// The version under which all members copied the last finished move, or 0.
-    pub(super) copied_version: u64,
+    pub(super) last_finished_move: u64,
     /// Opaque bytes that travel with the layout, for the addresses of a hosted store.
     pub(crate) attachment: Bytes,
 }
@@ -87,7 +88,7 @@ impl Layout {
             current,
             moving: None,
             created: BTreeMap::from([(Bytes::new(), 0)]),
-            copied_version: 0,
+            last_finished_move: 0,
             attachment: Bytes::new(),
         }
     }
@@ -97,7 +98,8 @@ impl Layout {
     ///
     /// # Errors
     ///
-    /// If `target` has other spaces, is too large, or has a range without a member.
+    /// If `target` has other spaces, is too large, or has an expelled node. A move that replaces
+    /// an expelled majority cannot be canceled, because its target may have the last copies.
     pub fn move_to(&mut self, target: Placement) -> Result<(), LayoutError> {
         if !target.spaces.keys().eq(self.current.spaces.keys()) {
             return Err(LayoutError::OtherSpaces);
@@ -105,6 +107,7 @@ impl Layout {
         if target == *self.target().unwrap_or(&self.current) {
             return Ok(());
         }
+        self.check_target(&target)?;
 
         let mut next = self.clone();
         next.raise_version();
@@ -116,9 +119,6 @@ impl Layout {
 
         let began = self.moving.as_ref().map_or(next.version, |moving| moving.began);
         next.moving = if target == self.current { None } else { Some(Move { target, began }) };
-        if next.is_target_abandoned() {
-            return Err(LayoutError::NoReplicas);
-        }
         next.check_size()?;
         *self = next;
         Ok(())
@@ -136,7 +136,7 @@ impl Layout {
 
         self.members.retain(|node, _| target.nodes.contains(node));
         self.current = target;
-        self.copied_version = copied_version;
+        self.last_finished_move = copied_version;
         self.raise_version();
         true
     }
@@ -145,16 +145,19 @@ impl Layout {
     /// longer wait for it. **Writes that only this node has are lost.** Its ranges lack a replica
     /// until a move leaves it out.
     ///
-    /// If the target of a move has the node, the move is canceled.
+    /// A move in progress continues without the node. The ranges that were moving to it also stay
+    /// at their current replicas, until [`move_to`](Self::move_to) is called again.
     pub fn expel(&mut self, node: NodeId) {
         if self.members.remove(&node).is_none() {
             return;
         }
 
-        // The finish would drop live copies in favor of a dead one.
-        if self.target().is_some_and(|target| target.nodes.contains(&node)) {
-            self.moving = None;
-            self.members.retain(|member, _| self.current.nodes.contains(member));
+        if let Some(Move { target, began }) = &self.moving
+            && target.nodes.contains(&node)
+        {
+            let target = self.without_expelled(target);
+            self.moving =
+                if target == self.current { None } else { Some(Move { target, began: *began }) };
         }
         self.raise_version();
     }
@@ -206,7 +209,7 @@ impl Layout {
         self.version
     }
 
-    /// Returns the placement whose replicas have all acknowledged writes.
+    /// Returns the placement from before any move in progress.
     #[must_use]
     pub const fn current(&self) -> &Placement {
         &self.current
@@ -252,7 +255,8 @@ impl Layout {
             return false;
         }
 
-        // A node becomes a current replica only by copying, so it has not skipped that move.
+        // A move needs every member's report, so a current replica cannot have lost and regained
+        // the key unnoticed.
         if self.current.replicas(key).contains(&node) {
             return true;
         }
@@ -261,20 +265,20 @@ impl Layout {
     }
 
     /// Returns the first part of `scan` in which all keys have the same replicas.
-    pub(super) fn confine(&self, scan: &Scan) -> Scan {
+    pub(super) fn first_range(&self, scan: &Scan) -> Scan {
         let mut part = scan.clone();
-        self.current.confine(&mut part);
+        self.current.truncate_to_first_range(&mut part);
         if let Some(target) = self.target() {
-            target.confine(&mut part);
+            target.truncate_to_first_range(&mut part);
         }
         part
     }
 
-    /// Returns whether this layout differs from `former` by more than created and dropped spaces.
+    /// Returns whether a key whose space is also in `former` may have other replicas now.
     pub(super) fn may_relocate_keys(&self, former: &Self) -> bool {
         self.moving.is_some()
             || former.moving.is_some()
-            || self.copied_version != former.copied_version
+            || self.last_finished_move != former.last_finished_move
             || self.members != former.members
     }
 
@@ -291,11 +295,44 @@ impl Layout {
         out.freeze()
     }
 
-    /// Returns whether the finish of the move would leave a range or the store without a member.
-    fn is_target_abandoned(&self) -> bool {
-        let Some(target) = self.target() else { return false };
-        let ranges = target.spaces.values().flat_map(|ranges| ranges.values());
-        ranges.chain([&target.nodes]).any(|nodes| self.count_members(nodes) == 0)
+    fn check_target(&self, target: &Placement) -> Result<(), LayoutError> {
+        if target.nodes.is_empty() {
+            return Err(LayoutError::NoReplicas);
+        }
+        if *target == self.current && !self.may_lose_writes() {
+            return Ok(());
+        }
+
+        let mut staying = target.nodes.intersection(&self.current.nodes);
+        match staying.find(|node| !self.is_member(**node)) {
+            Some(node) => Err(LayoutError::Expelled { node: *node }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns `target` without expelled nodes. Each range that loses a replica keeps its current
+    /// ones instead, so that the finish drops no live copy in favor of a dead one.
+    fn without_expelled(&self, target: &Placement) -> Placement {
+        let live = |nodes: &BTreeSet<NodeId>| -> BTreeSet<_> {
+            nodes.iter().copied().filter(|node| self.is_member(*node)).collect()
+        };
+
+        let mut repaired = Placement::new(live(&target.nodes));
+        for (prefix, target_ranges) in &target.spaces {
+            let mut ranges = BTreeMap::new();
+            for first in target_ranges.keys().chain(self.current.spaces[prefix].keys()) {
+                let key = [&prefix[..], first].concat();
+                let planned = target.replicas(&key);
+                let survivors = live(&(planned | self.current.replicas(&key)));
+
+                // Without survivors, the caller has to choose new replicas.
+                let is_kept = live(planned) == *planned || survivors.is_empty();
+                ranges.insert(first.clone(), if is_kept { planned.clone() } else { survivors });
+            }
+            repaired.nodes.extend(ranges.values().flatten());
+            repaired.insert(prefix.clone(), ranges).expect("the spaces and ranges were valid");
+        }
+        repaired
     }
 
     fn count_members(&self, nodes: &BTreeSet<NodeId>) -> usize {

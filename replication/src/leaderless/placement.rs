@@ -17,7 +17,7 @@ use super::{LayoutError, Scan};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Placement {
     pub(super) nodes: BTreeSet<NodeId>,
-    /// By prefix. Spaces with equal ranges share them.
+    /// By prefix. Equal ranges must share one `Arc`, because the encoding depends on that.
     pub(super) spaces: BTreeMap<Bytes, Arc<Ranges>>,
 }
 
@@ -77,7 +77,7 @@ impl Placement {
     }
 
     /// Shortens `scan` to its first range, or to the gap between two spaces in which it begins.
-    pub(super) fn confine(&self, scan: &mut Scan) {
+    pub(super) fn truncate_to_first_range(&self, scan: &mut Scan) {
         let boundary =
             if scan.is_reversed { self.last_boundary(scan) } else { self.first_boundary(scan) };
         if let Some(boundary) = boundary {
@@ -125,7 +125,7 @@ impl Placement {
             return Some(space_end);
         }
 
-        // Without the prefix, the scan ends exactly where the space does.
+        // If `end` lacks the prefix, it is the end of the space.
         let suffix = end.and_then(|end| end.strip_prefix(&prefix[..]));
         let (first, _) = last_entry(ranges, suffix.map_or(Unbounded, Excluded))?;
         Some([&prefix[..], first].concat().into())

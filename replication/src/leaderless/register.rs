@@ -1,4 +1,4 @@
-//! The state of Paxos in one key. `store/rounds.rs` has the protocol.
+//! The state of Paxos in one key. `store/paxos.rs` has the protocol.
 
 use bytes::{Buf as _, BufMut as _};
 use quorate_core::{Bytes, BytesMut, DecodeError, Wire, varint};

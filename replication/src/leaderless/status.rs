@@ -12,7 +12,7 @@ use quorate_core::NodeId;
 pub struct Status {
     /// Whether the replica serves requests.
     pub condition: Condition,
-    /// The peers from which a rebuild has yet to copy.
+    /// The peers from which a rebuild or a move has yet to copy.
     pub awaited: BTreeSet<NodeId>,
     /// The peers that cannot contribute to a quorum: they are rebuilding or outdated, or have not
     /// acknowledged a message for most of the request timeout.
@@ -102,6 +102,9 @@ impl fmt::Display for Status {
         }
         if !self.uncopied.is_empty() {
             write!(f, ", a move waits for {}", list(&self.uncopied))?;
+        }
+        if *condition == Condition::Complete && !awaited.is_empty() {
+            write!(f, ", has yet to copy from {}", list(awaited))?;
         }
         if self.set_aside > 0 {
             write!(f, ", has set aside {} keys of an old copy", self.set_aside)?;

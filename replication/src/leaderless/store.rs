@@ -2,7 +2,7 @@
 //! points, and the submodules implement the protocol:
 //!
 //! - `requests`: quorum reads and writes, and read repair. `quorum` counts their copies.
-//! - `scans` and `rounds`: ordered reads, and Paxos on a key.
+//! - `scans` and `paxos`: ordered reads, and Paxos on a key.
 //! - `moves`: adopting layouts, and copying keys to new replicas.
 //! - `versions`: creating and merging versions, which `local` persists.
 //! - `sessions`: dispatching messages. `peer` has the queues and hints for each peer.
@@ -14,12 +14,12 @@ mod epochs;
 mod exchange;
 mod local;
 mod moves;
+mod paxos;
 mod peer;
 mod pruning;
 mod quarantine;
 mod quorum;
 mod requests;
-mod rounds;
 mod scans;
 mod sessions;
 mod sweep;
@@ -27,6 +27,7 @@ mod versions;
 
 use std::convert::Infallible;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use quorate_core::{
     Bytes, FetchId, Instant, NodeId, OutputOf, Protocol, Reply, RequestId, SplitMix64, WriteId,
@@ -44,8 +45,8 @@ use self::versions::Write;
 use super::item::{self, Value};
 use super::record::Area;
 use super::{
-    Condition, Config, ConfigError, Context, Failed, Found, Message, Record, Refused, Scan, Stats,
-    Status,
+    Condition, Config, ConfigError, Context, Failed, Found, Layout, Message, Record, Refused, Scan,
+    Stats, Status,
 };
 use crate::Copies;
 
@@ -106,6 +107,10 @@ pub struct Store {
     epoch: OwnEpoch,
     /// The write that makes the keys of the last move durable.
     copied_write: WriteId,
+    /// The newest layout that has arrived while the disk was full.
+    deferred_layout: Option<Arc<Layout>>,
+    /// The highest round that this run has prepared, in any key.
+    last_round: u64,
     random: SplitMix64,
     /// When the next anti-entropy exchange begins.
     exchange_at: Instant,
@@ -155,6 +160,8 @@ impl Store {
                 has_later_changes: false,
             },
             copied_write: WriteId(0),
+            deferred_layout: None,
+            last_round: 0,
             random,
             exchange_at: now + config.exchange_interval,
             last_compared: 0,
@@ -302,7 +309,10 @@ impl Store {
     pub fn status(&self) -> Status {
         let table = &self.local.table;
         let condition = self.local.identity.condition;
-        let is_awaited = |peer: &&Peer| condition == Condition::Refilling && !peer.is_copied;
+        let is_awaited = |peer: &&Peer| match condition {
+            Condition::Refilling => !peer.is_copied,
+            _ => self.must_copy() && !peer.is_copied_for_move,
+        };
         Status {
             condition,
             awaited: self.peers.iter().filter(is_awaited).map(|peer| peer.id).collect(),
@@ -352,7 +362,7 @@ impl Protocol for Store {
             return;
         }
 
-        let is_handled = self.exchange_layouts(from, &message);
+        let is_handled = self.handle_layout_message(from, &message);
         if !is_handled {
             match self.peers.binary_search_by_key(&from, |peer| peer.id) {
                 Ok(index) => self.receive(index, message),
@@ -388,6 +398,9 @@ impl Protocol for Store {
     fn handle_storage_full(&mut self, now: Instant, is_full: bool) {
         self.update_clock(now);
         self.local.is_disk_full = is_full;
+        if let Some(layout) = self.deferred_layout.take() {
+            self.adopt(layout);
+        }
     }
 
     fn first_needed(&self) -> WriteId {

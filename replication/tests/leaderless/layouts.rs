@@ -37,7 +37,7 @@ fn a_move_that_would_lose_keys_is_refused() {
     for (target, error) in [
         (Placement::new(ids("12")), LayoutError::OtherSpaces),
         (Placement::replicated([]), LayoutError::NoReplicas),
-        (placement(":12 k:3"), LayoutError::NoReplicas),
+        (placement(":12 k:13"), LayoutError::Expelled { node: NodeId(3) }),
         (crowd, LayoutError::TooManyMembers { members: 65, max: 64 }),
     ] {
         assert_eq!(layout.move_to(target), Err(error));
@@ -59,15 +59,22 @@ fn a_report_finishes_only_the_move_that_it_was_made_for() {
 }
 
 #[test]
-fn expelling_a_target_cancels_the_move_and_a_majority_is_reported() {
+fn an_expulsion_drops_no_live_copy() {
     let mut layout = Layout::new(ids("123"));
     layout.move_to(placement(":124")).unwrap();
     layout.expel(NodeId(3));
     assert!(layout.target().is_some() && !layout.may_lose_writes());
 
     layout.expel(NodeId(2));
-    assert!(layout.target().is_none() && layout.may_lose_writes());
-    assert!(layout.members().eq(ids("1")));
+    assert!(layout.may_lose_writes());
+    assert_eq!(layout.target(), Some(&placement(":14")));
+    assert_eq!(layout.move_to(placement(":123")), Err(LayoutError::Expelled { node: NodeId(2) }));
+
+    // The death of a joining node leaves the keys where they are.
+    let mut layout = Layout::new(ids("123"));
+    layout.move_to(placement(":124")).unwrap();
+    layout.expel(NodeId(4));
+    assert_eq!(layout.target(), None);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Nodes join and leave, and keys move between them.
 
-use quorate_core::{NodeId, WriteId};
+use quorate_core::{NodeId, Protocol as _, WriteId};
 use quorate_replication::Copies::{All, One, Quorum};
 use quorate_replication::leaderless::{
     Condition, Config, ConfigError, Context, Failed, Refused, Store,
@@ -138,15 +138,50 @@ fn a_dead_node_is_replaced_and_brings_no_deleted_value_back_when_it_joins_again(
     cluster.run(30);
     assert_eq!(cluster.tombstones(), [0, 0, 0]);
 
-    // n3 sees none of the layouts without it.
+    // n3 sees none of the layouts without it. An unneeded flag must not save its keys.
     cluster.begin_move(1, placement(":1234"));
+    cluster.config.has_lost_records = true;
     cluster.start(3);
+    cluster.config.has_lost_records = false;
     cluster.finish_move(1);
     cluster.start(3);
     cluster.run(40);
     assert_eq!(cluster.copies("k"), [""; 4]);
     assert_eq!(cluster.copies("l"), ["kept"; 4]);
     assert!(cluster.stores().all(|store| store.stats().rollbacks == 0));
+}
+
+#[test]
+fn full_disks_keep_serving_reads_and_adopt_the_layout_later() {
+    let mut cluster = with_spares(1);
+    cluster.put(1, "k", "red", All).unwrap();
+    let set_full = |cluster: &mut Cluster, is_full| {
+        let now = cluster.now;
+        for id in 1..=3 {
+            cluster.node(id).is_stalled = is_full;
+            cluster.store(id).handle_storage_full(now, is_full);
+        }
+    };
+
+    set_full(&mut cluster, true);
+    cluster.begin_move(1, placement(":124"));
+    assert_eq!(text(&cluster.get(1, "k", Quorum).unwrap()), "red");
+
+    set_full(&mut cluster, false);
+    cluster.finish_move(1);
+}
+
+#[test]
+fn a_source_with_a_stalled_disk_is_named_and_delays_no_other_exchange() {
+    let mut cluster = with_spares(1);
+    cluster.clog_at = Some((4, 1, "Compare"));
+    cluster.begin_move(1, placement(":124"));
+    cluster.node(1).is_stalled = true;
+    cluster.put(1, "k", "red", One).unwrap_err();
+
+    cluster.heal();
+    cluster.run(30);
+    assert_eq!(cluster.store(4).status().awaited, ids("1"));
 }
 
 #[test]

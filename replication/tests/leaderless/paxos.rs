@@ -34,6 +34,15 @@ fn a_ballot_is_valid_once_and_only_in_the_run_that_has_prepared_it() {
 }
 
 #[test]
+fn a_deletion_revives_no_ballot() {
+    let mut cluster = Cluster::new(3);
+    let prepared = cluster.prepare(1).unwrap();
+    cluster.delete(1, "k", Copies::All).unwrap();
+    cluster.prepare(1).unwrap();
+    assert_eq!(cluster.accept(1, &prepared, "red"), Err(Refused::Preempted.into()));
+}
+
+#[test]
 fn a_chosen_value_moves_with_its_key() {
     let mut cluster = Cluster::new(3);
     let prepared = cluster.prepare(1).unwrap();

@@ -17,7 +17,7 @@ impl Wire for Layout {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(FORMAT);
         varint::put(self.version, out);
-        varint::put(self.copied_version, out);
+        varint::put(self.last_finished_move, out);
 
         varint::put(self.members.len() as u64, out);
         for (node, joined) in &self.members {
@@ -49,7 +49,7 @@ impl Wire for Layout {
             found if found > version => Err(DecodeError::OutOfRange { field: "version", found }),
             past => Ok(past),
         };
-        let copied_version = take_past(input)?;
+        let last_finished_move = take_past(input)?;
 
         let members = take_map(input, |input| Ok((take_node(input)?, take_past(input)?)))?;
         if members.len() > MEMBERS_MAX {
@@ -73,7 +73,7 @@ impl Wire for Layout {
         }
 
         let attachment = take_bytes(input)?;
-        Ok(Self { version, current, moving, members, created, copied_version, attachment })
+        Ok(Self { version, current, moving, members, created, last_finished_move, attachment })
     }
 }
 

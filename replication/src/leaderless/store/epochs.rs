@@ -132,7 +132,7 @@ impl Store {
 
         self.discard_rebuilt();
         self.local.identity.evidence.new_writers.clear();
-        self.local.identity.copied_version = self.local.layout.copied_version;
+        self.local.identity.copied_version = self.local.layout.last_finished_move;
         self.rename_writer();
         self.set_condition(Condition::Complete);
         self.raise_epoch();
@@ -165,6 +165,14 @@ impl Store {
     /// Switches to a new writer id for the versions that this replica creates.
     pub(super) fn rename_writer(&mut self) {
         self.local.identity.writer = self.draw_writer();
+        self.local.identity.floor = 0;
+    }
+
+    /// Like `rename_writer`, without visiting all keys. The new id derives from the present one,
+    /// which no other run has.
+    pub(super) fn derive_writer(&mut self) {
+        let seed = self.local.identity.writer ^ self.random.next_u64();
+        self.local.identity.writer = SplitMix64::new(seed).next_u64();
         self.local.identity.floor = 0;
     }
 

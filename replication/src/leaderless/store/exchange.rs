@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::WriteId;
+use quorate_core::{Instant, WriteId};
 
 use super::Store;
 use super::local::Local;
@@ -27,6 +27,8 @@ pub(super) struct Walk {
     asked: BTreeSet<Range>,
     /// Whether both nodes were complete at the beginning.
     counts_for_move: bool,
+    /// When the exchange began, or last received an answer or an item.
+    advanced_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -51,13 +53,24 @@ impl Peer {
     pub(super) fn begin_walk(&mut self, local: &Local) {
         let range = Range::WHOLE;
         let counts_for_move = local.is_complete() && self.session.stage == Stage::Complete;
-        self.session.walk =
-            Some(Walk { differences: Vec::new(), asked: [range].into(), counts_for_move });
+        self.session.walk = Some(Walk {
+            differences: Vec::new(),
+            asked: [range].into(),
+            counts_for_move,
+            advanced_at: local.now,
+        });
         self.send(Body::Compare { range, sum: local.table.sum(self.index, range) });
     }
 
     pub(super) fn may_begin_walk(&self) -> bool {
         self.session.stage == Stage::Complete && self.session.walk.is_none()
+    }
+
+    /// Returns whether an exchange has advanced in the last interval. A peer with a full disk stalls
+    /// its exchange, although its link works.
+    pub(super) fn has_active_walk(&self, local: &Local) -> bool {
+        let interval = local.config.exchange_interval;
+        self.session.walk.as_ref().is_some_and(|walk| walk.advanced_at + interval > local.now)
     }
 
     pub(super) fn handle_compare(&mut self, local: &Local, range: Range, sum: u64) {
@@ -163,6 +176,9 @@ impl Store {
     pub(super) fn handle_item(&mut self, peer_index: usize, item: Item) {
         self.clear_suspects(peer_index, &item);
         self.peers[peer_index].note_prunable(&self.local, &item);
+        if let Some(walk) = &mut self.peers[peer_index].session.walk {
+            walk.advanced_at = self.local.now;
+        }
 
         let theirs = item.id();
         self.local.stats.exchanged_keys += 1;
@@ -200,6 +216,8 @@ impl Store {
     fn continue_walk(&mut self, peer_index: usize) {
         let peer = &mut self.peers[peer_index];
         let Some(walk) = &mut peer.session.walk else { return };
+        walk.advanced_at = self.local.now;
+
         let table = &self.local.table;
         while walk.asked.len() < ASKED_MAX
             && let Some(Difference { range, their_sum }) = walk.differences.pop()

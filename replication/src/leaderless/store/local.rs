@@ -33,6 +33,8 @@ pub(super) struct Local {
     pub(super) log: Log,
     pub(super) identity: Identity,
     pub(super) is_disk_full: bool,
+    /// Whether the log had items, but no record that says under which layout.
+    has_lost_identity: bool,
     pub(super) replicas_hash: u64,
     pub(super) layout: Arc<Layout>,
     pub(super) layout_id: LayoutId,
@@ -88,6 +90,7 @@ impl Local {
             prunable: BTreeSet::new(),
             log: Log::default(),
             is_disk_full: false,
+            has_lost_identity: false,
             identity_record: None,
             layout_record: None,
             compacted_write: FORMER_RUN,
@@ -102,6 +105,7 @@ impl Local {
         local.log.handle_persisted(FORMER_RUN);
         local.compacted_end = local.log.end;
 
+        local.has_lost_identity = local.identity_record.is_none() && local.table.items > 0;
         local.layout_id = local.layout.id();
         local.share_items();
 
@@ -124,11 +128,12 @@ impl Local {
     /// Changes to a newer layout, and returns the version from which the items stem.
     pub(super) fn write_layout(&mut self, layout: Arc<Layout>) -> u64 {
         let mut former = self.identity.layout_version;
-        // The records that had the version may be lost. Keep the keys, which may be the last copy.
-        if former == 0 && self.config.has_lost_records {
+        let mut must_share = self.may_relocate_keys(&layout, former);
+        // The age of the keys is unknown. Keep them, because they may be the last copy.
+        if former == 0 && self.has_lost_identity {
             former = layout.version();
+            must_share = true;
         }
-        let must_share = !self.takes_part() || layout.may_relocate_keys(&self.layout);
 
         self.layout_id = layout.id();
         self.apply_layout(layout, former);
@@ -200,6 +205,12 @@ impl Local {
         self.layout.version() < self.identity.layout_version
     }
 
+    fn may_relocate_keys(&self, next: &Layout, former: u64) -> bool {
+        !self.takes_part()
+            || self.layout.version() != former
+            || next.may_relocate_keys(&self.layout)
+    }
+
     fn takes_part(&self) -> bool {
         self.identity.condition != Condition::NoMember && !self.lacks_layout()
     }
@@ -267,6 +278,7 @@ impl Local {
     /// Updates the identity, and drops the items that are invalid under `layout`. A replay repeats
     /// this, so one record makes the whole change atomic.
     fn apply_layout(&mut self, layout: Arc<Layout>, former: u64) {
+        let may_relocate = self.may_relocate_keys(&layout, former);
         if self.identity.layout_version < layout.version() {
             self.identity.adopt(&layout, former);
         }
@@ -280,7 +292,13 @@ impl Local {
         let mut rest = Some(Scan::new(..));
         while let Some(scan) = rest {
             let Some(first) = self.table.scan(&scan).next() else { break };
-            let range = self.layout.confine(&Scan::new(first.item.shared_key()..));
+            let mut range = self.layout.first_range(&Scan::new(first.item.shared_key()..));
+            // If nothing has moved, all keys of a space share their fate.
+            if !may_relocate && let Some((prefix, _)) = self.layout.current().space_of(&range.start)
+            {
+                range.end = Scan::prefix(prefix).end;
+            }
+
             if !self.layout.is_copy_valid(self.config.id, &range.start, former) {
                 let ids: Vec<_> = self.table.scan(&range).map(|slot| slot.item.id()).collect();
                 for id in ids {

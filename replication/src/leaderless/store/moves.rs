@@ -19,10 +19,12 @@ use crate::leaderless::{Layout, Message};
 
 impl Store {
     /// Adopts and persists `layout`, unless the store has this version or a later one. Pass only
-    /// layouts that their authority has committed. The stores spread them to each other.
+    /// layouts that their authority has committed. The stores spread them to each other. The first
+    /// layout for an empty log must be the newest one, or a node that was once alone serves again.
     ///
     /// The replica drops the keys that it no longer holds. Open requests continue after a new
-    /// handshake with the peers. A change of replicas visits every key once.
+    /// handshake with the peers. A change of replicas visits every key once. While the disk is
+    /// full, the node keeps its layout, and so blocks moves.
     pub fn set_layout(&mut self, now: Instant, layout: Layout) {
         self.update_clock(now);
         self.adopt(Arc::new(layout));
@@ -44,7 +46,7 @@ impl Store {
     }
 
     /// Handles the messages that need no session. Returns `false` for all others.
-    pub(super) fn exchange_layouts(&mut self, from: NodeId, message: &Message) -> bool {
+    pub(super) fn handle_layout_message(&mut self, from: NodeId, message: &Message) -> bool {
         let own_hash = self.local.replicas_hash;
         match &message.kind {
             Kind::Open { replicas_hash, layout } if *replicas_hash == own_hash => {
@@ -101,7 +103,7 @@ impl Store {
         }
         if self.peers.iter().all(|peer| peer.is_copied_for_move) {
             self.local.identity.copied_version = self.local.layout.version();
-            // The report follows the new epoch, and so waits until all copies are durable.
+            // `Copied` is sent with the next `Epoch`, which waits until this write is durable.
             self.raise_epoch();
             self.copied_write = self.epoch.write;
             return;
@@ -119,8 +121,7 @@ impl Store {
 
     /// Returns whether an exchange for a move is making progress.
     pub(super) fn is_copying(&self) -> bool {
-        let is_active = |peer: &Peer| peer.session.walk.is_some() && !peer.link.is_stalled();
-        self.must_copy() && self.peers.iter().any(is_active)
+        self.must_copy() && self.peers.iter().any(|peer| peer.has_active_walk(&self.local))
     }
 
     /// Returns the members that are not known to have copied their keys of the move.
@@ -141,15 +142,22 @@ impl Store {
         members
     }
 
-    fn must_copy(&self) -> bool {
+    pub(super) fn must_copy(&self) -> bool {
         self.local.layout.target().is_some() && self.local.is_complete() && !self.local.has_copied()
     }
 
-    fn adopt(&mut self, layout: Arc<Layout>) {
-        // The two versions differ only if the record of the layout was lost.
+    pub(super) fn adopt(&mut self, layout: Arc<Layout>) {
+        // If the layout's record was lost, the identity still has its version.
         let is_old = layout.version() <= self.local.layout.version()
             || layout.version() < self.local.identity.layout_version;
         if is_old || self.is_outdated() {
+            return;
+        }
+
+        // New sessions would wait for the disk, whereas the present ones still serve reads.
+        if self.local.is_disk_full {
+            let layouts = self.deferred_layout.take().into_iter().chain([layout]);
+            self.deferred_layout = layouts.max_by_key(|layout| layout.version());
             return;
         }
 
@@ -162,9 +170,9 @@ impl Store {
 
         // Dropped keys take their counters along, and may return with a later move.
         if self.local.table.items < former_items {
-            self.rename_writer();
+            self.derive_writer();
         }
-        // No session begins before this write, so a restart cannot go back to the former layout.
+        // Peers count this node only after this write, which makes the layout durable too.
         self.epoch.write = self.local.write_identity();
         if self.local.identity.condition != former_condition {
             self.local.outputs.event(self.local.identity.condition);
@@ -194,7 +202,7 @@ impl Store {
             peer.hints = hints.remove(&peer.id).unwrap_or_default();
         }
 
-        // The remaining nodes get no `Open`, from which they would learn of the layout.
+        // Former peers get no `Open`, so send them the layout.
         for former_peer in hints.into_keys() {
             self.send_layout(former_peer);
         }

@@ -11,9 +11,9 @@ use quorate_core::{Bytes, Instant, Reply, RequestId, WriteId};
 use smallvec::SmallVec;
 
 use super::Store;
+use super::paxos::Step;
 use super::peer::{Question, Stage};
 use super::quorum::Quorum;
-use super::rounds::Round;
 use super::versions::Write;
 use crate::Copies;
 use crate::leaderless::body::Body;
@@ -43,8 +43,8 @@ struct Request {
     /// `None` for a read.
     write: Option<Write>,
     quorum: Quorum,
-    /// Set if the request is a step of Paxos.
-    round: Option<Round>,
+    /// Set if the request belongs to Paxos.
+    step: Option<Step>,
     deadline: Instant,
     phase: Phase,
     /// The local item at the start of the current phase. In the last phase, this is the result.
@@ -137,7 +137,7 @@ impl Store {
         key: Bytes,
         write: Option<Write>,
         copies: Copies,
-        round: Option<Round>,
+        step: Option<Step>,
     ) -> Result<RequestId, Refused> {
         let quorum = self.local.quorum(&key, copies)?;
         let id = RequestId(self.requests.last + 1);
@@ -147,7 +147,7 @@ impl Store {
             key,
             write,
             quorum,
-            round,
+            step,
             deadline: self.local.now + self.local.config.request_timeout,
             phase: Phase::Waiting,
             slot: None,
@@ -495,8 +495,8 @@ impl Store {
         }
 
         let reply = Reply { request: request.id, outcome };
-        match request.round {
-            Some(round) => self.continue_round(&request.key, round, reply),
+        match request.step {
+            Some(step) => self.continue_step(&request.key, step, reply),
             None => self.local.outputs.deliver(reply),
         }
     }

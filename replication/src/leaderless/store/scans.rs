@@ -76,7 +76,8 @@ impl Store {
     /// [`Found::page`]. Each key has the guarantees of [`get`](Self::get), but a page is no
     /// snapshot.
     ///
-    /// This node must be a replica of the keys at which the scan begins. Peers that run release
+    /// This node must be a replica of the keys at which the scan begins. Scan one space at a time:
+    /// keys between spaces are refused, because a newer layout may have them. Peers that run release
     /// 0.1.1 do not answer.
     ///
     /// # Errors
@@ -89,7 +90,7 @@ impl Store {
             self.admit(bound.strip_suffix(&[0]).unwrap_or(bound), None)?;
         }
 
-        let covered = self.local.layout.confine(&scan);
+        let covered = self.local.layout.first_range(&scan);
         let quorum = self.local.quorum(&covered.start, copies)?;
         let id = self.requests.next_id();
         self.begin_scan(Box::new(OpenScan {
@@ -108,11 +109,11 @@ impl Store {
         Ok(id)
     }
 
-    /// Begins all scans again, after the layout or the condition of this replica has changed. No
-    /// session may still have a question of theirs.
+    /// Begins all scans again, after the layout or the condition of this replica has changed. Call
+    /// this only when no scan has an unanswered question.
     pub(super) fn restart_scans(&mut self) {
         for mut open in std::mem::take(&mut self.scans).open.into_values() {
-            open.covered = self.local.layout.confine(&open.scan);
+            open.covered = self.local.layout.first_range(&open.scan);
             match self.local.quorum(&open.covered.start, open.quorum.copies) {
                 _ if self.is_outdated() => self.finish_scan(&open, Err(Refused::Outdated.into())),
                 Err(refused) => self.finish_scan(&open, Err(refused.into())),
@@ -136,7 +137,7 @@ impl Store {
         }
 
         match open.answers.get_mut(&peer_index) {
-            // Only layout 0 can have peers of release 0.1.1, whose session a `Scan` would block.
+            // Release 0.1.1 cannot decode `Scan`, so wait for `KnowsScans`. It has no other layout.
             None if self.local.layout.version() == 0 && !peer.session.knows_scans => {
                 peer.announce_scans();
             }
@@ -151,7 +152,9 @@ impl Store {
             Some(Progress::Answered(_)) => {}
             Some(Progress::Repairing { unsent, .. }) => {
                 let Some(item) = unsent.pop() else { return };
+                // Queue the scan again for its next item.
                 peer.session.requests.insert(id);
+
                 // Send the current item, because the listed one may have been deleted since.
                 match self.local.table.get(item.position, item.key()) {
                     Some(slot) => peer.put(&self.local, Some(id), slot),
@@ -270,7 +273,7 @@ impl Store {
             return;
         }
 
-        // Keep an agreed listing. Under a stream of writes, a new one would always need repairs.
+        // List again only if an answer has differed, because newer writes would need repairs.
         if open.has_differences {
             open.list(&self.local);
         }

@@ -59,6 +59,8 @@ struct Batch {
     replaced: Vec<Replaced>,
     /// The last item of the batch. The next batch starts after it, even if it could not be removed.
     last: ItemId,
+    /// The other replicas of the keys. Only these take part.
+    peers: PeerSet,
 }
 
 impl Store {
@@ -81,15 +83,17 @@ impl Store {
             return self.begin_pruning(Bound::Unbounded);
         };
 
+        let peers = tombstones.values().copied().fold(PeerSet::default(), PeerSet::union);
+
         // A rollback to before these deletions must be detectable once the tombstones are gone.
         self.raise_epoch();
         self.enter(Step::Checking(Batch {
             tombstones: tombstones.keys().copied().collect(),
             replaced: Vec::new(),
             last,
+            peers,
         }));
-        let first = self.lower_peers();
-        for peer in &mut self.peers[first..] {
+        for peer in self.peers.iter_mut().filter(|peer| peers.contains(peer.index)) {
             let shared = tombstones.iter().filter(|(_, peers)| peers.contains(peer.index));
             let tombstones = shared.map(|(id, _)| *id).collect();
             peer.send(Body::Check { number: self.sweep.number, tombstones });
@@ -105,6 +109,7 @@ impl Store {
 
         // Send whole items rather than ids, because a busy key may never be equal at all replicas.
         let mut replaced = Vec::new();
+        let mut peers = PeerSet::default();
         for id in self.local.prunable.range((start, Bound::Unbounded)) {
             let slot = self.local.table.find(*id).expect("a prunable item is in the table");
             if !self.is_remover(slot) {
@@ -114,6 +119,7 @@ impl Store {
                 peer.send_after(&self.local, slot.write, Body::Item(slot.item.clone()));
             }
             replaced.push(Replaced::of(&slot.item));
+            peers = peers.union(slot.peers);
 
             let has_room =
                 |peer: &Peer| peer.has_room_for_repairs() && replaced.len() < batch_size(peer);
@@ -125,9 +131,8 @@ impl Store {
 
         // A rollback to a state with the replaced values must be detectable.
         self.raise_epoch();
-        self.enter(Step::Checking(Batch { tombstones: BTreeSet::new(), replaced, last }));
-        let first = self.lower_peers();
-        for peer in &mut self.peers[first..] {
+        self.enter(Step::Checking(Batch { tombstones: BTreeSet::new(), replaced, last, peers }));
+        for peer in self.peers.iter_mut().filter(|peer| peers.contains(peer.index)) {
             // The check must not overtake an item that waits for the disk.
             let check = Body::Check { number: self.sweep.number, tombstones: Vec::new() };
             peer.send_after(&self.local, self.epoch.write, check);
@@ -244,11 +249,10 @@ impl Store {
         }
     }
 
-    fn forget(&mut self, Batch { tombstones, replaced, last }: Batch) {
+    fn forget(&mut self, Batch { tombstones, replaced, last, peers }: Batch) {
         // The ids of pruned items share the list with tombstones. Release 0.1.1 ignores them.
         let ids = tombstones.iter().copied().chain(replaced.iter().map(|writers| writers.id));
-        let first = self.lower_peers();
-        for peer in &mut self.peers[first..] {
+        for peer in self.peers.iter_mut().filter(|peer| peers.contains(peer.index)) {
             peer.send(Body::Forget { tombstones: ids.clone().collect() });
         }
 
@@ -278,9 +282,11 @@ impl Store {
 
     fn enter(&mut self, step: Step) {
         self.sweep.number = self.sweep.next_number();
-        self.sweep.answered = match step {
-            // Peers with lower ids hold none of the keys, and get no `Check`.
-            Step::Checking(_) => (0..self.lower_peers()).collect(),
+        self.sweep.answered = match &step {
+            // Peers that hold none of the keys get no `Check`.
+            Step::Checking(batch) => {
+                (0..self.peers.len()).filter(|index| !batch.peers.contains(*index)).collect()
+            }
             Step::Idle | Step::Confirming(_) => PeerSet::default(),
         };
         self.sweep.step = step;
@@ -294,11 +300,6 @@ impl Store {
 
     fn is_remover(&self, slot: &Slot) -> bool {
         slot.peers.iter().all(|peer_index| self.peers[peer_index].id > self.local.config.id)
-    }
-
-    /// Returns the number of peers whose id is below the own one. They come first.
-    fn lower_peers(&self) -> usize {
-        self.peers.partition_point(|peer| peer.id < self.local.config.id)
     }
 
     fn require_remover(&self, peer_index: usize) -> Result<(), Invalid> {

@@ -1,7 +1,7 @@
 //! Paxos on one key, built from the quorum writes and reads of the store.
 //!
-//! Replicas only merge, so they cannot reject an old ballot. Instead, each *round* writes the key
-//! and then reads it. Of two competing rounds, at least one sees the write of the other. The state
+//! Replicas only merge, so they cannot reject an old ballot. Instead, each *step* writes the key
+//! and then reads it. Of two competing steps, at least one sees the write of the other. The state
 //! is an ordinary value, so moves, repairs and rebuilds cover it too.
 
 use quorate_core::{Bytes, BytesMut, Instant, Reply, RequestId, Wire as _};
@@ -15,11 +15,11 @@ use crate::leaderless::{Ballot, Failed, Found, Refused};
 
 /// Accompanies the two requests of a `prepare` or an `accept`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) struct Round {
+pub(super) struct Step {
     kind: Kind,
     ballot: Ballot,
-    /// During the read: the id of the write, under which the caller expects the reply.
-    caller: Option<RequestId>,
+    /// `None` during the write. During the read, the id of the write, which the caller knows.
+    reply_to: Option<RequestId>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -34,7 +34,8 @@ impl Store {
     ///
     /// The reply has a [`ballot`](Found::ballot) and the last accepted value, **which may not be
     /// chosen yet**. Derive the next value from it, and call [`accept`](Self::accept). To read the
-    /// key, accept the same value again.
+    /// key, accept the same value again. Do not delete the key while it has callers, because that
+    /// also deletes their promises.
     ///
     /// Source: Gafni and Lamport, "Disk Paxos" (2003); Rystsov, "`CASPaxos`" (2018).
     ///
@@ -45,12 +46,16 @@ impl Store {
     pub fn prepare(&mut self, now: Instant, key: Bytes) -> Result<RequestId, Refused> {
         self.update_clock(now);
         let mut register = self.register(&key)?;
-        let round = register.promised.round.checked_add(1).ok_or(Refused::NoRegister)?;
+
+        // Never repeat a round, even if the key was deleted. Its used ballot would be valid again.
+        let highest = register.promised.round.max(self.last_round);
+        let round = highest.checked_add(1).ok_or(Refused::NoRegister)?;
+        self.last_round = round;
         let promise = Promise { round, writer: self.local.identity.writer };
         register.promised = promise;
 
         let ballot = Ballot { position: item::position(&key), promise, sequence: 0 };
-        self.begin_round(key, &register, Round { kind: Kind::Prepare, ballot, caller: None })
+        self.begin_step(key, &register, Step { kind: Kind::Prepare, ballot, reply_to: None })
     }
 
     /// Proposes `value` with a ballot from this node. On success, the value is chosen, and the
@@ -79,33 +84,33 @@ impl Store {
         }
 
         register.accepted = Some(Proposal { promise, sequence, value });
-        self.begin_round(key, &register, Round { kind: Kind::Accept, ballot, caller: None })
+        self.begin_step(key, &register, Step { kind: Kind::Accept, ballot, reply_to: None })
     }
 
-    /// Handles the end of the write or the read of a round.
-    pub(super) fn continue_round(
+    /// Handles the end of the write or the read of a step.
+    pub(super) fn continue_step(
         &mut self,
         key: &Bytes,
-        round: Round,
+        step: Step,
         reply: Reply<Result<Found, Failed>>,
     ) {
-        let request = round.caller.unwrap_or(reply.request);
+        let request = step.reply_to.unwrap_or(reply.request);
         let outcome = match reply.outcome {
-            Ok(_) if round.caller.is_none() => {
+            Ok(_) if step.reply_to.is_none() => {
                 // The read takes the place of the write, so backpressure does not apply.
-                let reading = Round { caller: Some(request), ..round };
+                let reading = Step { reply_to: Some(request), ..step };
                 match self.open_request(key.clone(), None, Copies::Quorum, Some(reading)) {
                     Ok(_) => return,
                     Err(refused) => Err(refused.into()),
                 }
             }
-            Ok(found) => round.judge(&found).map_err(Failed::from),
+            Ok(found) => step.judge(&found).map_err(Failed::from),
             Err(failed) => Err(failed),
         };
 
         let outcome = match outcome {
             // The value has been written, so the next proposer may adopt it.
-            Err(Failed::Refused(_)) if round.kind == Kind::Accept => Err(Failed::Contended),
+            Err(Failed::Refused(_)) if step.kind == Kind::Accept => Err(Failed::Contended),
             other => other,
         };
         self.local.outputs.deliver(Reply { request, outcome });
@@ -115,32 +120,32 @@ impl Store {
     fn register(&self, key: &[u8]) -> Result<Register, Refused> {
         self.local.quorum(key, Copies::Quorum)?;
         self.admit(key, None)?;
-        // A round cannot wait for a rebuild, which changes the writer id.
+        // A step cannot wait for a rebuild, which changes the writer id.
         if !self.local.is_complete() {
             return Err(Refused::Refilling);
         }
         Register::of(&self.peek(key))
     }
 
-    /// Replaces the local siblings, all of which `register` includes.
-    fn begin_round(
+    /// Writes `register`, the merge of the local siblings, in their place.
+    fn begin_step(
         &mut self,
         key: Bytes,
         register: &Register,
-        round: Round,
+        step: Step,
     ) -> Result<RequestId, Refused> {
         let mut encoded = BytesMut::new();
         register.encode(&mut encoded);
-        let slot = self.local.table.get(round.ballot.position, &key);
+        let slot = self.local.table.get(step.ballot.position, &key);
         let seen = slot.map(|slot| slot.item.siblings().context()).unwrap_or_default();
         let write = Write { value: Value(Some(encoded.freeze())), seen: Some(seen) };
 
         self.admit(&key, Some(&write))?;
-        self.open_request(key, Some(write), Copies::Quorum, Some(round))
+        self.open_request(key, Some(write), Copies::Quorum, Some(step))
     }
 }
 
-impl Round {
+impl Step {
     /// Returns the reply for the caller, given the result of the read.
     fn judge(self, found: &Found) -> Result<Found, Refused> {
         let register = Register::of(found)?;
