@@ -1,5 +1,7 @@
 //! A small client for the demo and the tests. It shows values as text.
 
+mod result;
+
 use std::io;
 use std::net::SocketAddr;
 
@@ -8,9 +10,10 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use self::result::Style;
 use crate::protocol::notation::{Put as _, Take as _};
-use crate::protocol::{CQL_VERSION, HAS_MORE_PAGES, Header, ROWS, flag, opcode, type_id};
-use crate::{Level, Value, error};
+use crate::protocol::{CQL_VERSION, Header, flag, opcode};
+use crate::{Level, Value};
 
 /// A connection to one node.
 #[derive(Debug)]
@@ -36,7 +39,7 @@ pub struct Query {
     pub paging_state: Option<Bytes>,
 }
 
-/// A result. Only that of a `SELECT` or `DESCRIBE` has rows.
+/// A result. Only that of a `SELECT`, a `DESCRIBE` or a conditional write has rows.
 #[derive(Debug, Default)]
 pub struct Page {
     /// The values of each row, with spaces between them. Other types than text and numbers are
@@ -79,8 +82,13 @@ impl Connection {
 
     /// Runs a statement.
     pub async fn run(&mut self, query: &Query) -> Result<Page, QueryError> {
-        self.socket.write_all(&query.frame()).await?;
-        Ok(decode_page(&mut self.receive().await?).map_err(io::Error::other)?)
+        self.query(query, Style::Plain).await
+    }
+
+    /// Runs a statement, and returns a line of column names and then the rows. Booleans and
+    /// collections are spelled out, as in `true [1, 2] {a: 1}`.
+    pub async fn display(&mut self, query: &Query) -> Result<Vec<String>, QueryError> {
+        Ok(self.query(query, Style::Table).await?.rows)
     }
 
     /// Prepares a statement, and returns its id.
@@ -111,6 +119,11 @@ impl Connection {
         }
         let code = body.try_get_i32().map_err(io::Error::other)?;
         Err(QueryError::Server { code, message: body.take_string().map_err(io::Error::other)? })
+    }
+
+    async fn query(&mut self, query: &Query, style: Style) -> Result<Page, QueryError> {
+        self.socket.write_all(&query.frame()).await?;
+        Ok(result::decode(&mut self.receive().await?, style).map_err(io::Error::other)?)
     }
 }
 
@@ -144,45 +157,4 @@ impl Query {
         let opcode = if self.id.is_some() { opcode::EXECUTE } else { opcode::QUERY };
         Header::frame(Header::REQUEST, 0, opcode, &body)
     }
-}
-
-fn decode_page(input: &mut Bytes) -> error::Result<Page> {
-    let mut page = Page::default();
-    if input.try_get_i32()? != ROWS {
-        return Ok(page);
-    }
-    let flags = input.try_get_i32()?;
-    let columns = input.try_get_i32()?;
-    if flags & HAS_MORE_PAGES != 0 {
-        page.paging_state = input.take_nullable()?;
-    }
-    let _keyspace = input.take_string()?;
-    let _table = input.take_string()?;
-    let mut kinds = Vec::new();
-    for _ in 0..columns {
-        let _name = input.take_string()?;
-        let kind = input.try_get_u16()?;
-        let _element_types = input.take_exactly(match kind {
-            type_id::LIST | type_id::SET => 2,
-            type_id::MAP => 4,
-            _ => 0,
-        })?;
-        kinds.push(kind);
-    }
-    for _ in 0..input.try_get_i32()? {
-        let values = kinds.iter().map(|kind| show(*kind, input.take_nullable()?));
-        page.rows.push(values.collect::<error::Result<Vec<_>>>()?.join(" "));
-    }
-    Ok(page)
-}
-
-fn show(kind: u16, value: Option<Bytes>) -> error::Result<String> {
-    let Some(mut value) = value else { return Ok("null".to_owned()) };
-    Ok(match kind {
-        type_id::BIGINT | type_id::TIMESTAMP => value.try_get_i64()?.to_string(),
-        type_id::DOUBLE => value.try_get_f64()?.to_string(),
-        type_id::INT => value.try_get_i32()?.to_string(),
-        type_id::TEXT => String::from_utf8_lossy(&value).into_owned(),
-        _ => format!("0x{value:x}"),
-    })
 }

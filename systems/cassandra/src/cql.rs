@@ -6,9 +6,11 @@ mod parser;
 mod queries;
 mod statement;
 mod terms;
+mod writes;
 
-pub(crate) use parser::{parse, quote};
+pub(crate) use parser::{parse, parse_type, quote};
 pub(crate) use statement::{
-    Action, Choices, Condition, Definition, Describe, Function, Literal, Name, Operator, Ordering,
-    Property, Relation, Select, Selector, Statement, TableDefinition, Term, TokenBound, Write,
+    Action, Assignment, BatchKind, Brackets, Check, Choices, Condition, Definition, Describe, Edit,
+    Function, Guard, Literal, Name, Operator, Ordering, Property, Relation, Select, Selector,
+    Statement, TableDefinition, Term, TokenBound, Write,
 };

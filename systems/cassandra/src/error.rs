@@ -28,7 +28,7 @@ pub(crate) enum Error {
     Starting(String),
     #[error("{} of {} replicas confirmed in time; the write may still spread",
         .shortfall.found, .shortfall.needed)]
-    WriteTimeout { shortfall: Shortfall, is_batch: bool },
+    WriteTimeout { shortfall: Shortfall, kind: WriteKind },
     #[error("{} of {} replicas answered in time", .0.found, .0.needed)]
     ReadTimeout(Shortfall),
     #[error("line {line}:{column} {problem}")]
@@ -50,6 +50,20 @@ pub(crate) struct Shortfall {
     pub(crate) level: Level,
     pub(crate) needed: usize,
     pub(crate) found: usize,
+}
+
+/// The write that has timed out. Drivers decide by it whether a retry is safe.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub(crate) enum WriteKind {
+    Simple,
+    UnloggedBatch,
+    /// A logged batch that is in the batch log, and will be completed.
+    Batch,
+    /// The batch log itself.
+    BatchLog,
+    Counter,
+    /// Paxos, for a conditional write.
+    Cas,
 }
 
 impl Error {

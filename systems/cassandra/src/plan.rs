@@ -1,29 +1,38 @@
 //! Checks a statement against the schema. A plan can then run many times, with other values.
 
+mod assignment;
+mod check;
+mod column;
+mod conditions;
 mod keys;
+mod mutations;
 mod operand;
 mod position;
 mod select;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::operand::{Markers, Operand};
 use crate::catalog::{Catalog, is_system, keyspace_or};
-use crate::cql::{self, Definition, Describe, Name, Statement};
-use crate::error::{Result, invalid};
+use crate::cql::{self, BatchKind, Definition, Describe, Name, Statement};
+use crate::error::{Result, check_limit, invalid};
 use crate::protocol::{Field, Invocation};
 use crate::schema::{Change, Layout, Replication, Table, Target};
 use crate::value::{Type, Value};
 
+pub(crate) use conditions::Conditions;
+pub(crate) use mutations::{Mutations, Timing, Writes};
 pub(crate) use position::{Position, foreign_state};
 pub(crate) use select::Select;
-pub(crate) use write::{Mutation, Mutations, Write};
+pub(crate) use write::Write;
 
 pub(crate) struct Plan {
     pub(crate) action: Action,
     pub(crate) markers: Vec<Field>,
+    /// The fingerprints of the columns that decide the types of the markers.
+    pub(crate) origins: BTreeSet<i64>,
     /// The plan is valid while the catalog has these tables.
     tables: Vec<Arc<Table>>,
 }
@@ -34,7 +43,7 @@ pub(crate) enum Action {
     Change(Change),
     Select(Select),
     Write(Write),
-    Batch { is_logged: bool, timestamp: Operand, writes: Vec<Write> },
+    Batch { kind: BatchKind, timestamp: Operand, writes: Vec<Write> },
 }
 
 impl Plan {
@@ -59,16 +68,22 @@ impl Plan {
             Statement::Write(write) => {
                 Action::Write(Write::new(resolve(&write.table)?, write, &mut markers)?)
             }
-            Statement::Batch { is_logged, timestamp, writes: statements } => {
+            Statement::Batch { kind, timestamp, writes: statements } => {
                 let mut writes = Vec::new();
                 for write in statements {
-                    writes.push(Write::new(resolve(&write.table)?, write, &mut markers)?);
+                    let write = Write::new(resolve(&write.table)?, write, &mut markers)?;
+                    if timestamp.is_some() {
+                        write.check_takes_timestamp()?;
+                    }
+                    writes.push(write);
                 }
                 let timestamp = markers.option(timestamp, "[timestamp]", Type::Bigint)?;
-                Action::Batch { is_logged, timestamp, writes }
+                Action::Batch { kind, timestamp, writes }
             }
         };
-        Ok(Self { action, markers: markers.into_fields(), tables })
+
+        let origins = std::mem::take(&mut markers.origins);
+        Ok(Self { action, markers: markers.into_fields(), origins, tables })
     }
 
     /// Returns one value for each marker, checked against its type.
@@ -82,12 +97,24 @@ impl Plan {
             let markers = self.markers.len();
             return Err(invalid(format!("{markers} bind markers have {} values", values.len())));
         }
-        for (marker, value) in self.markers.iter().zip(&values) {
+
+        let mut total = 0;
+        for (marker, value) in self.markers.iter().zip(&mut values) {
             if let Value::Set(bytes) = value {
-                operand::check(bytes, &marker.name, &marker.kind)?;
+                total += bytes.len();
+                check_limit("bytes in the values of a statement", total, VALUES_BYTES_MAX)?;
+                *bytes = operand::validate(bytes, marker)?;
             }
         }
         Ok(values)
+    }
+
+    pub(crate) fn is_conditional(&self) -> bool {
+        match &self.action {
+            Action::Write(write) => write.is_conditional(),
+            Action::Batch { writes, .. } => writes.iter().any(Write::is_conditional),
+            _ => false,
+        }
     }
 
     pub(crate) fn is_valid_in(&self, catalog: &Catalog) -> bool {
@@ -123,6 +150,14 @@ fn change(definition: Definition, is_optional: bool, current: Option<&str>) -> R
         }
         Definition::DropKeyspace(name) => (Some(name), Target::Keyspace(None)),
         Definition::DropTable(Name { keyspace, name }) => (keyspace, Target::Table(name, None)),
+        Definition::AlterKeyspace { name, properties } => {
+            (Some(name), Target::AlterKeyspace(Replication::new(properties)?))
+        }
+        Definition::AddColumns { table, columns, if_not_exists } => {
+            check_limit("columns", columns.len(), Layout::COLUMNS_MAX)?;
+            (table.keyspace, Target::AddColumns { table: table.name, columns, if_not_exists })
+        }
+        Definition::Truncate(Name { keyspace, name }) => (keyspace, Target::Truncate(name)),
     };
     let keyspace = keyspace_or(keyspace.as_deref(), current)?.to_owned();
     check_writable(&keyspace)?;
@@ -147,3 +182,6 @@ fn check_writable(keyspace: &str) -> Result<()> {
 
 /// For keyspaces and tables, as in Cassandra.
 const NAME_BYTES_MAX: usize = 48;
+
+/// A named value counts once for each of its markers.
+const VALUES_BYTES_MAX: usize = 16 << 20;

@@ -4,7 +4,6 @@ mod describe;
 mod paging;
 mod prepared;
 mod reading;
-mod scan;
 mod system_rows;
 mod writing;
 
@@ -15,10 +14,11 @@ use parking_lot::Mutex;
 use self::reading::Reading;
 use crate::catalog::is_system;
 use crate::clock::{next_timestamp, wall_seconds};
-use crate::error::{Error, Result, check_limit, invalid};
+use crate::cql::BatchKind;
+use crate::error::{Result, check_limit, invalid};
 use crate::node::Node;
 use crate::packed::pack;
-use crate::plan::{Action, Mutations, Plan};
+use crate::plan::{Action, Mutations, Plan, Timing, Writes};
 use crate::protocol::{Batch, Invocation, Parameters, Response, Source};
 use crate::uuid::Uuid;
 
@@ -44,9 +44,9 @@ impl<'a> Session<'a> {
             Ok(plan) => (plan, None),
             Err(_) => (Plan::new(text, &catalog, current.as_deref())?, current),
         };
-        let id = Uuid::digest(&pack(&(keyspace, text)));
+        let digest = Uuid::digest(&pack(&(keyspace, text)));
         let plan = Arc::new(plan);
-        self.node.prepared.lock().insert(id, Arc::clone(&plan), text.len());
+        let id = self.node.prepared.lock().insert(digest, Arc::clone(&plan), text.len())?;
         Ok(Response::Prepared(id, plan))
     }
 
@@ -68,10 +68,9 @@ impl<'a> Session<'a> {
             }
             Action::Change(change) => {
                 let had_effect = Box::pin(self.node.change_schema(change)).await?;
-                Ok(if had_effect {
-                    Response::SchemaChange(change.notice())
-                } else {
-                    Response::Void
+                Ok(match change.notice() {
+                    Some(notice) if had_effect => Response::SchemaChange(notice),
+                    _ => Response::Void,
                 })
             }
             Action::Select(select) => {
@@ -84,23 +83,31 @@ impl<'a> Session<'a> {
                 Ok(Response::Rows(rows))
             }
             Action::Write(write) => {
-                let mut mutations = begin_writes(options.timestamp);
+                let mut mutations = begin_writes(None, plan.is_conditional(), options.timestamp);
                 mutations.add(write, &values)?;
-                writing::run(self.node, mutations.finish(false)?, options.level).await
+                self.write(mutations, options).await
             }
-            Action::Batch { is_logged, timestamp, writes } => {
-                let timestamp = timestamp.number("timestamp", &values)?;
-                let mut mutations = begin_writes(timestamp.or(options.timestamp));
+            Action::Batch { kind, timestamp, writes } => {
+                let timestamp = timestamp.number("timestamp", &values)?.or(options.timestamp);
+                let mut mutations = begin_writes(Some(*kind), plan.is_conditional(), timestamp);
                 for write in writes {
                     mutations.add(write, &values)?;
                 }
-                writing::run(self.node, mutations.finish(*is_logged)?, options.level).await
+                self.write(mutations, options).await
             }
         }
     }
 
     pub(crate) async fn run_batch(&self, batch: Batch, options: &Parameters) -> Result<Response> {
-        let mut mutations = begin_writes(options.timestamp);
+        // A condition in any statement decides about the timestamps of all. The plans are not
+        // kept, since they are many times as large as their texts.
+        let mut is_conditional = false;
+        for statement in &batch.statements {
+            is_conditional = is_conditional || self.plan(&statement.source)?.is_conditional();
+            tokio::task::consume_budget().await;
+        }
+
+        let mut mutations = begin_writes(Some(batch.kind), is_conditional, options.timestamp);
         for statement in batch.statements {
             let plan = self.plan(&statement.source)?;
             let Action::Write(write) = &plan.action else {
@@ -110,7 +117,20 @@ impl<'a> Session<'a> {
             // A long batch must not delay other clients.
             tokio::task::consume_budget().await;
         }
-        writing::run(self.node, mutations.finish(batch.is_logged)?, options.level).await
+        self.write(mutations, options).await
+    }
+
+    async fn write(&self, mutations: Mutations, options: &Parameters) -> Result<Response> {
+        match mutations.finish()? {
+            Writes::Plain { mutations, is_logged } => {
+                writing::run(self.node, mutations, options.level, is_logged).await
+            }
+            Writes::Conditional { mutation, conditions, receipt } => {
+                let transaction = writing::run_if(self.node, mutation, conditions, options);
+                let verdict = Box::pin(transaction).await?;
+                receipt.fill(verdict.is_applied, &verdict.rows).map(Response::Rows)
+            }
+        }
     }
 
     fn plan(&self, source: &Source) -> Result<Arc<Plan>> {
@@ -120,16 +140,24 @@ impl<'a> Session<'a> {
                 Plan::new(text, &catalog, self.keyspace.lock().as_deref()).map(Arc::new)
             }
             Source::Prepared(id) => {
-                let plan = self.node.prepared.lock().find(id);
-                let plan = plan.filter(|plan| plan.is_valid_in(&catalog));
-                plan.ok_or_else(|| Error::Unprepared(id.clone()))
+                let plan = self.node.prepared.lock().find(id, &catalog)?;
+                plan.ok_or_else(|| prepared::missing(id, &catalog))
             }
         }
     }
 }
 
-fn begin_writes(timestamp: Option<i64>) -> Mutations {
-    Mutations::new(timestamp.unwrap_or_else(next_timestamp), wall_seconds())
+fn begin_writes(
+    batch: Option<BatchKind>,
+    is_conditional: bool,
+    timestamp: Option<i64>,
+) -> Mutations {
+    let timing = if is_conditional {
+        Timing::Conditional
+    } else {
+        Timing::At(timestamp.unwrap_or_else(next_timestamp))
+    };
+    Mutations::new(batch, timing, wall_seconds())
 }
 
 const PREPARED_BYTES_MAX: usize = 64 << 10;

@@ -23,8 +23,17 @@ impl Uuid {
     /// Returns a `timeuuid` for the microseconds since 1970.
     pub(crate) fn at(micros: i64) -> Self {
         let ticks = micros.unsigned_abs().wrapping_mul(10).wrapping_add(TICKS_BEFORE_1970);
-        let middle = (ticks >> 32) & 0xFFFF;
-        Self::new(1, (ticks << 32) | (middle << 16) | (ticks >> 48), random())
+        Self::new(1, time_fields(ticks), random())
+    }
+
+    /// Returns the least or the greatest `timeuuid` of a millisecond since 1970.
+    pub(crate) fn bound(millis: i64, is_max: bool) -> Self {
+        let offset = millis.saturating_mul(10_000).saturating_add(if is_max { 9_999 } else { 0 });
+        let ticks = TICKS_BEFORE_1970.saturating_add_signed(offset).min(TICKS_MAX);
+        let mut uuid = Self::new(1, time_fields(ticks), 0);
+        // These bytes compare as signed.
+        uuid.0[8..].fill(if is_max { 0x7F } else { 0x80 });
+        uuid
     }
 
     /// Reads the form with hyphens.
@@ -51,6 +60,12 @@ pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(0)
 }
 
+const fn time_fields(ticks: u64) -> u64 {
+    let middle = (ticks >> 32) & 0xFFFF;
+    (ticks << 32) | (middle << 16) | (ticks >> 48)
+}
+
 /// Steps of 100 ns since 15 October 1582.
 const TICKS_BEFORE_1970: u64 = 122_192_928_000_000_000;
+const TICKS_MAX: u64 = (1 << 60) - 1;
 const VARIANT: u8 = 0x80;

@@ -1,8 +1,8 @@
 //! Frames, bound values, events, and clients that misbehave.
 
 use futures::future::join_all;
-use mini_cassandra::Value;
 use mini_cassandra::client::{Connection, Query, QueryError};
+use mini_cassandra::{Level, Value};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
@@ -59,6 +59,65 @@ async fn bound_values_are_checked_against_their_types() {
 }
 
 #[tokio::test]
+async fn malformed_numbers_and_collections_are_refused() {
+    let cassandra = Cassandra::start(1, &[]).await;
+    let columns = "a ascii, d decimal, i inet, n varint, s set<tinyint>";
+    cassandra.rows(1, ONE, &format!("ALTER TABLE ks.t ADD ({columns})")).await;
+    for (column, value, words) in [
+        ("a", set("\u{e9}"), "ascii"),
+        ("d", set([0; 4]), "decimal"),
+        ("d", set([0x80, 0, 0, 0, 1]), "decimal"),
+        ("i", set([0; 5]), "inet"),
+        ("n", set([]), "varint"),
+        ("n", set([1; 1025]), "at most 1024 bytes"),
+        ("s", set([0x7F; 4]), "the limit is 65535"),
+        ("s", set(b"\0\0\0\x01\xff\xff\xff\xff"), "set<tinyint>"),
+        ("s", set(b"\0\0\0\x01\0\0\0\x02ab"), "set<tinyint>"),
+        ("s", set(b"\0\0\0\0\0\0\0\x01a"), "set<tinyint>"),
+    ] {
+        let query = bound(&format!("INSERT INTO ks.t (k, c, {column}) VALUES (1, 1, ?)"), &[value]);
+        assert_like(cassandra.run(1, &query).await.unwrap_err(), &format!("0x2200 .. {words}"));
+    }
+}
+
+#[tokio::test]
+async fn a_bound_set_is_sorted_and_one_that_is_not_set_changes_nothing() {
+    let cassandra = Cassandra::start(1, &[]).await;
+    let columns = "k frozen<set<text>> PRIMARY KEY, s set<text>";
+    cassandra.rows(1, ONE, &format!("CREATE TABLE ks.u ({columns})")).await;
+    let unsorted = set(b"\0\0\0\x03\0\0\0\x01b\0\0\0\x01a\0\0\0\x01b");
+    for value in [unsorted.clone(), Value::Unset] {
+        let query = bound("UPDATE ks.u SET s = ? WHERE k = ?", &[value, unsorted.clone()]);
+        cassandra.run(1, &query).await.unwrap();
+    }
+
+    let select = Query::new(ONE, "SELECT s FROM ks.u WHERE k = {'a', 'b'}");
+    assert_eq!(cassandra.connect(1).await.display(&select).await.unwrap(), ["s", "{a, b}"]);
+}
+
+#[tokio::test]
+async fn a_conditional_batch_frame_needs_a_serial_level_and_ignores_its_timestamp() {
+    let cassandra = Cassandra::start(1, &[]).await;
+    let mut connection = cassandra.connect(1).await;
+    let mut logged_pair = b"\0\0\x02".to_vec();
+    for text in [insert(1, 1, "a"), insert(1, 2, "b") + " IF NOT EXISTS"] {
+        let length = u32::try_from(text.len()).unwrap().to_be_bytes();
+        logged_pair.extend([b"\0", &length[..], text.as_bytes(), b"\0\0"].concat());
+    }
+    let body = |serial: Level| {
+        let far_future = (1_i64 << 60).to_be_bytes();
+        [&logged_pair[..], b"\0\x01\x30", &serial.0.to_be_bytes(), &far_future].concat()
+    };
+    assert_like(connection.call(BATCH, &body(ONE)).await.unwrap_err(), "0x2200 the serial");
+    let result = connection.call(BATCH, &body(Level::LOCAL_SERIAL)).await.unwrap();
+    assert!(result.ends_with(b"[applied]\0\x04\0\0\0\x01\0\0\0\x01\x01"));
+    assert_eq!(cassandra.rows(1, ONE, COUNT).await, ["2"]);
+
+    cassandra.rows(1, ONE, "DELETE FROM ks.t WHERE k = 1").await;
+    assert_eq!(cassandra.rows(1, ONE, COUNT).await, ["0"]);
+}
+
+#[tokio::test]
 async fn a_batch_frame_mixes_texts_and_prepared_statements() {
     let cassandra = Cassandra::start(1, &[]).await;
     let mut connection = cassandra.connect(1).await;
@@ -67,7 +126,7 @@ async fn a_batch_frame_mixes_texts_and_prepared_statements() {
     let length = u32::try_from(text.len()).unwrap().to_be_bytes();
     let logged_pair = b"\0\0\x02".to_vec();
     let first = [b"\0", &length[..], text.as_bytes(), b"\0\0"].concat();
-    let second = [b"\x01\0\x10", &id[..], b"\0\x01\0\0\0\x01b"].concat();
+    let second = [b"\x01\0\x18", &id[..], b"\0\x01\0\0\0\x01b"].concat();
     let level_and_timestamp = [b"\0\x01\x20", &77_i64.to_be_bytes()[..]].concat();
     let body = [logged_pair, first, second, level_and_timestamp].concat();
     connection.call(BATCH, &body).await.unwrap();
@@ -97,6 +156,8 @@ async fn a_registered_connection_gets_events() {
     let mut next = async || bounded(connection.receive()).await.unwrap().escape_ascii().to_string();
     cassandra.rows(1, ONE, "CREATE TABLE ks.new (k int PRIMARY KEY)").await;
     assert_like(next().await, "SCHEMA_CHANGE .. CREATED .. TABLE .. ks .. new");
+    cassandra.rows(1, ONE, "ALTER TABLE ks.new ADD v int").await;
+    assert_like(next().await, "SCHEMA_CHANGE .. UPDATED .. TABLE .. ks .. new");
     cassandra.rows(1, ONE, "DROP TABLE ks.new").await;
     assert_like(next().await, "SCHEMA_CHANGE .. DROPPED .. TABLE .. ks .. new");
     cassandra.cluster.kill(1);

@@ -1,10 +1,10 @@
-//! Reads `CREATE`, `DROP` and `DESCRIBE`.
+//! Reads `CREATE`, `ALTER`, `DROP`, `TRUNCATE` and `DESCRIBE`.
 
 use std::collections::BTreeMap;
 
 use super::parser::Parser;
 use super::{Definition, Describe, Literal, Property, Statement, TableDefinition};
-use crate::error::{Result, invalid, unsupported};
+use crate::error::{Result, check_limit, invalid, unsupported};
 use crate::schema::Column;
 use crate::value::Type;
 
@@ -13,21 +13,45 @@ enum Object {
     Table,
 }
 
+/// The place of a type inside others.
+#[derive(Clone, Copy, Default)]
+struct Nesting {
+    collections: usize,
+    is_frozen: bool,
+}
+
 impl Parser<'_> {
     pub(super) fn create(&mut self) -> Result<Statement> {
         let object = self.object()?;
         let is_optional = self.accept("if not exists");
         let definition = match object {
             Object::Table => Definition::CreateTable(self.name()?, self.table()?),
-            Object::Keyspace => {
-                let name = self.identifier()?;
-                let mut properties = BTreeMap::new();
-                self.require("with")?;
-                self.separated("and", |parser| parser.property(&mut properties))?;
-                Definition::CreateKeyspace { name, properties }
-            }
+            Object::Keyspace => Definition::CreateKeyspace {
+                name: self.identifier()?,
+                properties: self.properties()?,
+            },
         };
         Ok(Statement::Define { definition, is_optional })
+    }
+
+    pub(super) fn alter(&mut self) -> Result<Statement> {
+        let object = self.object()?;
+        let is_optional = self.accept("if exists");
+        let definition = match object {
+            Object::Table => self.added_columns()?,
+            Object::Keyspace => Definition::AlterKeyspace {
+                name: self.identifier()?,
+                properties: self.properties()?,
+            },
+        };
+        Ok(Statement::Define { definition, is_optional })
+    }
+
+    pub(super) fn truncate(&mut self) -> Result<Statement> {
+        if !self.accept("table") {
+            self.accept("columnfamily");
+        }
+        Ok(Statement::Define { definition: Definition::Truncate(self.name()?), is_optional: false })
     }
 
     pub(super) fn drop(&mut self) -> Result<Statement> {
@@ -67,6 +91,10 @@ impl Parser<'_> {
         } else {
             self.name().map(Describe::KeyspaceOrTable)
         }
+    }
+
+    pub(super) fn column_type(&mut self) -> Result<Type> {
+        self.nested_type(Nesting::default())
     }
 
     fn object(&mut self) -> Result<Object> {
@@ -113,9 +141,9 @@ impl Parser<'_> {
             self.require(")")?;
             key
         } else {
-            let name = self.identifier()?;
-            table.columns.push(Column::new(&name, self.column_type()?));
-            self.refuse(&["static"], "static columns")?;
+            let column = self.column_definition()?;
+            let name = column.name.clone();
+            table.columns.push(column);
             if !self.accept("primary key") {
                 return Ok(());
             }
@@ -128,11 +156,70 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn column_type(&mut self) -> Result<Type> {
-        self.refuse(&["list", "set", "map", "frozen"], "collections")?;
-        self.refuse(&["counter"], "counters")?;
-        let name = self.identifier().map_err(|_| self.expected("a type"))?;
-        Type::named(&name).ok_or_else(|| unsupported(format!("the type {name}")))
+    fn added_columns(&mut self) -> Result<Definition> {
+        let table = self.name()?;
+        self.refuse(&["alter", "drop", "rename", "with"], "other forms of ALTER TABLE than ADD")?;
+        self.require("add")?;
+        let if_not_exists = self.accept("if not exists");
+        let columns = if self.is_at(0, "(") {
+            self.list(Self::column_definition)?
+        } else {
+            self.separated(",", Self::column_definition)?
+        };
+        Ok(Definition::AddColumns { table, columns, if_not_exists })
+    }
+
+    fn column_definition(&mut self) -> Result<Column> {
+        let column = Column::new(&self.identifier()?, self.column_type()?);
+        self.refuse(&["static"], "static columns")?;
+        Ok(column)
+    }
+
+    fn nested_type(&mut self, nesting: Nesting) -> Result<Type> {
+        check_limit("nested collections", nesting.collections, NESTING_MAX)?;
+        if !self.accept("frozen <") {
+            return self.plain_type(nesting);
+        }
+
+        let kind = self.plain_type(Nesting { is_frozen: true, ..nesting })?;
+        self.require(">")?;
+        if !kind.is_collection() {
+            return Err(invalid(format!("{kind} is no collection, and cannot be frozen")));
+        }
+        Ok(kind)
+    }
+
+    fn plain_type(&mut self, nesting: Nesting) -> Result<Type> {
+        let kind = if self.accept("list <") {
+            Type::List(self.item_type(nesting, ">")?.into())
+        } else if self.accept("set <") {
+            Type::Set(self.item_type(nesting, ">")?.into())
+        } else if self.accept("map <") {
+            Type::Map(self.item_type(nesting, ",")?.into(), self.item_type(nesting, ">")?.into())
+        } else {
+            let name = self.identifier().map_err(|_| self.expected("a type"))?;
+            Type::named(&name).ok_or_else(|| unsupported(format!("the type {name}")))?
+        };
+        Ok(if nesting.is_frozen { kind.frozen() } else { kind })
+    }
+
+    fn item_type(&mut self, outer: Nesting, closing: &str) -> Result<Type> {
+        let kind = self.nested_type(Nesting { collections: outer.collections + 1, ..outer })?;
+        self.require(closing)?;
+        if kind == Type::Counter {
+            return Err(invalid("a collection cannot hold counters"));
+        }
+        if kind.is_multi_cell() {
+            return Err(invalid(format!("inside a collection, write frozen<{kind}>")));
+        }
+        Ok(kind)
+    }
+
+    fn properties(&mut self) -> Result<BTreeMap<String, Property>> {
+        let mut properties = BTreeMap::new();
+        self.require("with")?;
+        self.separated("and", |parser| parser.property(&mut properties))?;
+        Ok(properties)
     }
 
     fn table_option(&mut self, table: &mut TableDefinition) -> Result<()> {
@@ -175,3 +262,6 @@ impl Parser<'_> {
         }
     }
 }
+
+/// Bounds the recursion over types and values, and the size of a type, which maps can double.
+const NESTING_MAX: usize = 5;

@@ -3,15 +3,21 @@
 use super::lexer::{Lexeme, Token, syntax_error, tokenize};
 use super::{Name, Statement};
 use crate::error::{Error, Result, unsupported};
+use crate::value::Type;
 
 pub(crate) fn parse(text: &str) -> Result<Statement> {
-    let mut parser = Parser { text, lexemes: tokenize(text)?, position: 0, markers: 0 };
+    let mut parser = Parser::new(text)?;
     let statement = parser.statement()?;
     while parser.accept(";") {}
-    if parser.peek().is_some() {
-        return Err(parser.expected("the end of the statement"));
-    }
+    parser.require_end()?;
     Ok(statement)
+}
+
+pub(crate) fn parse_type(text: &str) -> Result<Type> {
+    let mut parser = Parser::new(text)?;
+    let kind = parser.column_type()?;
+    parser.require_end()?;
+    Ok(kind)
 }
 
 /// Returns `name` as a statement must spell it.
@@ -31,7 +37,11 @@ pub(super) struct Parser<'a> {
     pub(super) markers: usize,
 }
 
-impl Parser<'_> {
+impl<'a> Parser<'a> {
+    fn new(text: &'a str) -> Result<Self> {
+        Ok(Self { text, lexemes: tokenize(text)?, position: 0, markers: 0 })
+    }
+
     /// Consumes `phrase` if it comes next.
     pub(super) fn accept(&mut self, phrase: &str) -> bool {
         let is_next = self.is_at(0, phrase);
@@ -104,6 +114,22 @@ impl Parser<'_> {
         })
     }
 
+    /// Returns whether the column `name` follows after `skipped` tokens.
+    pub(super) fn is_at_name(&self, skipped: usize, name: &str) -> bool {
+        match self.token_at(skipped) {
+            Some(Token::Word(word)) => {
+                word == name && !is_reserved(word) && !self.is_at(skipped + 1, "(")
+            }
+            Some(Token::Quoted(quoted)) => quoted == name,
+            _ => false,
+        }
+    }
+
+    /// Returns the text from the next token on.
+    pub(super) fn rest(&self) -> &'a str {
+        self.lexemes.get(self.position).map_or("", |next| &self.text[next.span.start..])
+    }
+
     /// Fails with the name of `feature` if one of its phrases comes next.
     pub(super) fn refuse(&self, phrases: &[&str], feature: &str) -> Result<()> {
         if phrases.iter().any(|phrase| self.is_at(0, phrase)) {
@@ -124,13 +150,18 @@ impl Parser<'_> {
         syntax_error(self.text, span.start, &format!("expected {what}, found '{found:.40}'"))
     }
 
+    fn require_end(&self) -> Result<()> {
+        if self.peek().is_some() {
+            return Err(self.expected("the end of the statement"));
+        }
+        Ok(())
+    }
+
     fn token_at(&self, offset: usize) -> Option<&Token> {
         self.lexemes.get(self.position + offset).map(|lexeme| &lexeme.token)
     }
 
     fn statement(&mut self) -> Result<Statement> {
-        self.refuse(&["alter"], "ALTER")?;
-        self.refuse(&["truncate"], "TRUNCATE")?;
         self.refuse(&["grant", "revoke", "list"], "roles and permissions")?;
         if self.accept("select") {
             self.select().map(Statement::Select)
@@ -142,6 +173,10 @@ impl Parser<'_> {
             self.create()
         } else if self.accept("drop") {
             self.drop()
+        } else if self.accept("alter") {
+            self.alter()
+        } else if self.accept("truncate") {
+            self.truncate()
         } else if self.accept("describe") || self.accept("desc") {
             let what = self.describe()?;
             self.refuse(&["with internals"], "WITH INTERNALS")?;

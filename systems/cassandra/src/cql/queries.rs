@@ -1,10 +1,10 @@
-//! Reads `SELECT`, `INSERT`, `UPDATE`, `DELETE` and `BATCH`.
+//! Reads `SELECT`.
 
 use super::lexer::Token;
 use super::parser::Parser;
-use super::statement::{Assignment, Selected, Using};
-use super::{Action, Literal, Ordering, Relation, Select, Selector, Statement, Term, Write};
-use crate::error::{Result, invalid, unsupported};
+use super::statement::Selected;
+use super::{Literal, Ordering, Select, Selector};
+use crate::error::{Result, unsupported};
 
 impl Parser<'_> {
     pub(super) fn select(&mut self) -> Result<Select> {
@@ -44,41 +44,9 @@ impl Parser<'_> {
         Ok(Ordering { column, is_descending })
     }
 
-    pub(super) fn batch(&mut self) -> Result<Statement> {
-        self.refuse(&["counter"], "counters")?;
-        let is_logged = !self.accept("unlogged");
-        self.require("batch")?;
-        let Using { timestamp, ttl: None } = self.using()? else {
-            return Err(invalid("a batch takes no TTL, but its statements do"));
-        };
-        let mut writes = Vec::new();
-        while !self.accept("apply batch") {
-            writes.push(self.write("INSERT, UPDATE, DELETE or APPLY BATCH")?);
-            self.accept(";");
-        }
-        if timestamp.is_some() && writes.iter().any(|write| write.using.timestamp.is_some()) {
-            return Err(invalid("a timestamp belongs to either a batch or its statements"));
-        }
-        Ok(Statement::Batch { is_logged, timestamp, writes })
-    }
-
-    pub(super) fn write(&mut self, expected: &str) -> Result<Write> {
-        let write = if self.accept("insert") {
-            self.insert()?
-        } else if self.accept("update") {
-            self.update()?
-        } else if self.accept("delete") {
-            self.delete()?
-        } else {
-            return Err(self.expected(expected));
-        };
-        self.refuse(&["if"], "conditions (lightweight transactions)")?;
-        Ok(write)
-    }
-
     fn selected(&mut self) -> Result<Selected> {
         let selector = self.selector()?;
-        self.refuse(&["+", "-", "*", "/", "%"], "arithmetic")?;
+        self.refuse_arithmetic()?;
         let alias = if self.accept("as") { Some(self.identifier()?) } else { None };
         Ok(Selected { selector, alias })
     }
@@ -87,7 +55,10 @@ impl Parser<'_> {
         if !self.is_at_call() {
             // `token` is a reserved word, and a column of `system.endpoints`.
             let column = if self.accept("token") { "token".to_owned() } else { self.column()? };
-            return Ok(Selector::Column(column));
+            let start = self.rest();
+            let Some(key) = self.subscript()? else { return Ok(Selector::Column(column)) };
+            let text = start[..start.len() - self.rest().len()].trim_end().to_owned();
+            return Ok(Selector::Element { column, key, text });
         }
         if self.accept("token") {
             return self.list(Self::identifier).map(Selector::Token);
@@ -107,78 +78,5 @@ impl Parser<'_> {
         };
         self.require(")")?;
         Ok(selector)
-    }
-
-    fn insert(&mut self) -> Result<Write> {
-        self.require("into")?;
-        let table = self.name()?;
-        self.refuse(&["json"], "JSON")?;
-        let columns = self.list(Self::identifier)?;
-        self.require("values")?;
-        let terms = self.list(Self::term)?;
-        if columns.len() != terms.len() {
-            return Err(invalid(format!("{} columns have {} values", columns.len(), terms.len())));
-        }
-        let pairs = columns.into_iter().zip(terms);
-        let assignments = pairs.map(|(column, term)| Assignment { column, term }).collect();
-        let using = self.using()?;
-        Ok(Write { table, action: Action::Insert, assignments, relations: Vec::new(), using })
-    }
-
-    fn update(&mut self) -> Result<Write> {
-        let table = self.name()?;
-        let using = self.using()?;
-        self.require("set")?;
-        let assignments = self.separated(",", Self::assignment)?;
-        let relations = self.relations()?;
-        Ok(Write { table, action: Action::Update, assignments, relations, using })
-    }
-
-    fn assignment(&mut self) -> Result<Assignment> {
-        let column = self.column()?;
-        self.require("=")?;
-        if let Some(Token::Word(name) | Token::Quoted(name)) = self.peek()
-            && *name == column
-            && !self.is_at_call()
-        {
-            return Err(unsupported("counters and collections"));
-        }
-        Ok(Assignment { column, term: self.term()? })
-    }
-
-    fn delete(&mut self) -> Result<Write> {
-        let columns =
-            if self.is_at(0, "from") { Vec::new() } else { self.separated(",", Self::column)? };
-        self.require("from")?;
-        let table = self.name()?;
-        let using = self.using()?;
-        if using.ttl.is_some() {
-            return Err(invalid("a DELETE takes no TTL"));
-        }
-        let action = if columns.is_empty() { Action::DeleteRows } else { Action::Update };
-        let assignments =
-            columns.into_iter().map(|column| Assignment { column, term: Term::Null }).collect();
-        Ok(Write { table, action, assignments, relations: self.relations()?, using })
-    }
-
-    fn using(&mut self) -> Result<Using> {
-        let mut using = Using::default();
-        let mut has_more = self.accept("using");
-        while has_more {
-            if using.ttl.is_none() && self.accept("ttl") {
-                using.ttl = Some(self.term()?);
-            } else if using.timestamp.is_none() && self.accept("timestamp") {
-                using.timestamp = Some(self.term()?);
-            } else {
-                return Err(self.expected("TTL or TIMESTAMP, once each"));
-            }
-            has_more = self.accept("and");
-        }
-        Ok(using)
-    }
-
-    fn relations(&mut self) -> Result<Vec<Relation>> {
-        self.require("where")?;
-        self.separated("and", Self::relation)
     }
 }

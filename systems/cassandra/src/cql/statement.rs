@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::schema::Column;
 use crate::uuid::Uuid;
 
@@ -16,10 +18,17 @@ pub(crate) enum Statement {
     Select(Select),
     Write(Write),
     Batch {
-        is_logged: bool,
+        kind: BatchKind,
         timestamp: Option<Term>,
         writes: Vec<Write>,
     },
+}
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum BatchKind {
+    Logged,
+    Unlogged,
+    Counter,
 }
 
 #[derive(Clone)]
@@ -48,6 +57,9 @@ pub(crate) enum Definition {
     CreateTable(Name, TableDefinition),
     DropKeyspace(String),
     DropTable(Name),
+    AlterKeyspace { name: String, properties: BTreeMap<String, Property> },
+    AddColumns { table: Name, columns: Vec<Column>, if_not_exists: bool },
+    Truncate(Name),
 }
 
 #[derive(Default)]
@@ -81,6 +93,12 @@ pub(crate) struct Selected {
 
 pub(crate) enum Selector {
     Column(String),
+    /// `text` is the subscript as it was written.
+    Element {
+        column: String,
+        key: Term,
+        text: String,
+    },
     Writetime(String),
     Ttl(String),
     Token(Vec<String>),
@@ -97,22 +115,59 @@ pub(crate) struct Ordering {
 pub(crate) struct Write {
     pub(crate) table: Name,
     pub(crate) action: Action,
-    /// A `DELETE` of columns assigns null to them.
     pub(crate) assignments: Vec<Assignment>,
     pub(crate) relations: Vec<Relation>,
     pub(crate) using: Using,
+    pub(crate) guard: Option<Guard<Check>>,
 }
 
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(crate) enum Action {
     Insert,
+    /// Also a `DELETE` of columns or elements.
     Update,
     DeleteRows,
 }
 
 pub(crate) struct Assignment {
     pub(crate) column: String,
-    pub(crate) term: Term,
+    pub(crate) edit: Edit<Term>,
+}
+
+/// A change of the column `c`.
+pub(crate) enum Edit<T> {
+    /// `c = value`
+    Set(T),
+    /// `c = c + value`
+    Add(T),
+    /// `c = c - value`
+    Subtract(T),
+    /// `c = value + c`
+    Prepend(T),
+    /// `c[key] = value`
+    SetElement { key: T, value: T },
+    /// `DELETE c`
+    Delete,
+    /// `DELETE c[key]`
+    DeleteElement(T),
+}
+
+/// The `IF` of a write.
+#[derive(Clone, Deserialize, Serialize)]
+pub(crate) enum Guard<T> {
+    Exists,
+    NotExists,
+    Checks(Vec<T>),
+}
+
+/// One condition of an `IF`.
+pub(crate) struct Check {
+    pub(crate) column: String,
+    /// Selects an element of a list or a map.
+    pub(crate) key: Option<Term>,
+    pub(crate) condition: Condition,
+    /// `!=`
+    pub(crate) is_negated: bool,
 }
 
 #[derive(Default)]
@@ -145,7 +200,7 @@ pub(crate) enum Choices<T> {
     Bound(T),
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Deserialize, Serialize)]
 pub(crate) struct Operator {
     pub(crate) is_greater: bool,
     pub(crate) is_inclusive: bool,
@@ -160,6 +215,26 @@ pub(crate) enum Term {
         name: Option<String>,
     },
     Call(Function),
+    /// In a map, keys and values alternate.
+    Collection {
+        brackets: Brackets,
+        items: Vec<Self>,
+    },
+    /// `minTimeuuid(time)` or `maxTimeuuid(time)`.
+    TimeBound {
+        is_max: bool,
+        time: Box<Self>,
+    },
+    /// `token(value, ..)`
+    Token(Vec<Self>),
+}
+
+/// The form of a collection literal. `{}` counts as a set.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum Brackets {
+    List,
+    Set,
+    Map,
 }
 
 #[derive(Clone, Eq, PartialEq)]

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 
-use super::operand::{self, Markers, Operand};
-use crate::cql::{Choices, Condition, Operator, Relation, Term};
+use super::operand::{Markers, Operand};
+use crate::cql::{Choices, Condition, Operator, Relation};
 use crate::error::{Result, check_limit, invalid, unsupported};
-use crate::protocol::notation::Take as _;
 use crate::schema::{Column, Layout, Place};
+use crate::value::Value;
 use crate::value::sortable::{self, end_of};
-use crate::value::{Type, Value};
 
 pub(crate) struct Keys {
     layout: Arc<Layout>,
@@ -102,7 +101,7 @@ impl Keys {
             let mut range = prefix.clone()..end_of(&prefix);
             for Bound { operator, operand } in &self.bounds {
                 let column = &columns[self.prefix.len()];
-                let key = extend(&prefix, column, &key_value(operand.evaluate(values), column)?);
+                let key = extend(&prefix, column, &key_value(operand.evaluate(values)?, column)?);
                 let is_start = operator.is_greater != column.is_descending;
                 match (is_start, operator.is_inclusive) {
                     (true, true) => range.start = key,
@@ -142,10 +141,10 @@ impl Keys {
                 return Err(unsupported(format!("filtering by a range of {name}")));
             }
             (Place::Partition(_), Condition::Among(terms)) => {
-                self.partition.push(operands(terms, column, markers)?);
+                self.partition.push(markers.choices(terms, column, column)?);
             }
             (Place::Clustering(_), Condition::Among(terms)) => {
-                self.prefix.push(operands(terms, column, markers)?);
+                self.prefix.push(markers.choices(terms, column, column)?);
             }
             (Place::Clustering(_), Condition::Compare(operator, term)) => {
                 self.bounds.push(Bound { operator, operand: markers.operand(term, column)? });
@@ -181,24 +180,6 @@ fn single(choices: &Choices<Operand>) -> Option<&Operand> {
     }
 }
 
-fn operands(
-    terms: Choices<Term>,
-    column: &Column,
-    markers: &mut Markers,
-) -> Result<Choices<Operand>> {
-    match terms {
-        Choices::Listed(terms) => {
-            let operands = terms.into_iter().map(|term| markers.operand(term, column));
-            operands.collect::<Result<_>>().map(Choices::Listed)
-        }
-        Choices::Bound(marker) => {
-            let kind = Type::List(column.kind.clone().into());
-            let list = Column::new(&format!("in({})", column.name), kind);
-            markers.operand(marker, &list).map(Choices::Bound)
-        }
-    }
-}
-
 /// Returns a key for each combination of the choices.
 fn product(
     columns: &[Column],
@@ -226,37 +207,24 @@ fn product(
 
 /// Returns the distinct values, in the order of the column.
 fn evaluate(choices: &Choices<Operand>, column: &Column, values: &[Value]) -> Result<Vec<Bytes>> {
-    let listed = match choices {
-        Choices::Listed(operands) => operands.iter().map(|it| it.evaluate(values)).collect(),
-        Choices::Bound(list) => elements(list.evaluate(values))
-            .map_err(|error| invalid(format!("in the list for {}: {error}", column.name)))?,
-    };
     let mut sorted = BTreeMap::new();
-    for value in listed {
+    for value in choices.evaluate(&column.name, values)? {
         let value = key_value(value, column)?;
         sorted.insert(sortable::extend(&[], column, &value), value);
     }
     Ok(sorted.into_values().collect())
 }
 
-fn elements(list: Value) -> Result<Vec<Value>> {
-    let Value::Set(mut input) = list else { return Err(invalid("it is null or not set")) };
-    let count = input.try_get_u32()? as usize;
-    check_limit("keys in a statement", count, KEYS_MAX)?;
-    (0..count).map(|_| input.take_value()).collect()
-}
-
-fn key_value(value: Value, column: &Column) -> Result<Bytes> {
+pub(super) fn key_value(value: Value, column: &Column) -> Result<Bytes> {
     let Value::Set(bytes) = value else {
         return Err(invalid(format!("the key column {} is null or not set", column.name)));
     };
     check_limit("bytes in a key", bytes.len(), KEY_BYTES_MAX)?;
-    operand::check(&bytes, &column.name, &column.kind)?;
     Ok(bytes)
 }
 
 /// With the id of its table, a key must fit the 64 KiB of a store.
-const KEY_BYTES_MAX: usize = 65_000;
+pub(super) const KEY_BYTES_MAX: usize = 65_000;
 
 const KEYS_MAX: usize = 10_000;
 const ALL_KEYS_BYTES_MAX: usize = 2 << 20;

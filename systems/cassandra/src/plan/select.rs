@@ -8,8 +8,8 @@ use quorate_partitioning::CassandraMurmur3;
 
 use super::keys::{Bound, Keys};
 use super::operand::{Markers, Operand};
-use crate::cql::{self, Function, Ordering, Selector, TokenBound};
-use crate::error::{Result, check_limit, invalid, unsupported};
+use crate::cql::{self, Function, Ordering, Selector, Term, TokenBound};
+use crate::error::{Error, Result, check_limit, invalid, unsupported};
 use crate::partition::{Cell, Row};
 use crate::protocol::Field;
 use crate::schema::{Column, Layout, Place, Table};
@@ -29,12 +29,26 @@ pub(crate) struct Select {
 
 enum Output {
     Column(Place),
-    /// Has the index of a regular column, as `Ttl` does.
+    /// Shares the value of an earlier field, so that a collection is in memory only once.
+    Repeated(usize),
+    /// Has the index of a regular column, as the next two do.
+    Element {
+        index: usize,
+        key: Bytes,
+    },
     Writetime(usize),
     Ttl(usize),
     Token,
     Count,
     Call(Function),
+}
+
+/// The values of one row.
+pub(super) struct Values<'a> {
+    layout: &'a Layout,
+    partition_key: Vec<Bytes>,
+    clustering_key: Vec<Bytes>,
+    row: &'a Row,
 }
 
 impl Select {
@@ -57,22 +71,17 @@ impl Select {
         check_limit("columns", select.selection.len(), Layout::COLUMNS_MAX)?;
         for selected in select.selection {
             let (output, column) = resolve(selected.selector, layout)?;
-            outputs.push(output);
+            outputs.push(share(output, &outputs));
             fields.push(field(selected.alias.unwrap_or(column.name), column.kind));
         }
         if outputs.len() > 1 && outputs.iter().any(|it| matches!(it, Output::Count)) {
             return Err(unsupported("count(*) together with other columns"));
         }
-        // Clients that page by the last token rely on the order of tokens, which scans lack.
-        if select.limit.is_some() && !select.token_bounds.is_empty() {
-            return Err(unsupported("token ranges with LIMIT; use pages"));
-        }
+
         let mut token_bounds = Vec::new();
         for TokenBound { columns, operator, term } in select.token_bounds {
             check_token_columns(&columns, layout)?;
-            let operand =
-                markers.operand(term, &Column::new("partition key token", Type::Bigint))?;
-            token_bounds.push(Bound { operator, operand });
+            token_bounds.push(Bound { operator, operand: markers.token(term, layout)? });
         }
         let keys = Keys::new(layout, select.relations, markers)?;
         Ok(Self {
@@ -115,35 +124,66 @@ impl Select {
         Ok(range)
     }
 
-    /// Returns the value of each field, or `None` if the keys are not those of this table.
+    /// Returns the value of each field, or `None` if the row is not one of this table.
     pub(crate) fn project(
         &self,
         routing_key: &Bytes,
         row: &Row,
         now: u64,
     ) -> Option<Vec<Option<Bytes>>> {
-        let partition_key = self.table.layout.split_routing_key(routing_key.clone())?;
-        let clustering_key = sortable::split(&row.key, &self.table.layout.clustering_key)?;
-        let cell = |index| {
-            let found = row.cells.binary_search_by_key(&Cell::column_at(index), |it| it.column);
-            row.cells.get(found.ok()?)
-        };
-        let values = self.outputs.iter().map(|output| match *output {
-            Output::Column(Place::Partition(index)) => Some(partition_key[index].clone()),
-            Output::Column(Place::Clustering(index)) => Some(clustering_key[index].clone()),
-            Output::Column(Place::Regular(index)) => cell(index)?.value.clone(),
-            Output::Writetime(index) => Some(bigint(cell(index)?.timestamp)),
-            Output::Ttl(index) => cell(index)?.ends_at?.checked_sub(now)?.try_into().ok().map(int),
-            Output::Token => Some(bigint(CassandraMurmur3::token(routing_key))),
-            Output::Call(function) => Some(function.call()),
-            Output::Count => None,
-        });
-        Some(values.collect())
+        let layout = &self.table.layout;
+        let values = Values::new(layout, routing_key, row).ok()?;
+        let cell = |index| row.column(Cell::column_at(index)).first();
+        let ttl = |cell: &Cell| cell.ends_at?.checked_sub(now)?.try_into().ok().map(int);
+
+        let mut projected = Vec::with_capacity(self.outputs.len());
+        for output in &self.outputs {
+            projected.push(match *output {
+                Output::Column(place) => values.at(place).ok()?,
+                Output::Repeated(earlier) => Option::clone(&projected[earlier]),
+                Output::Element { index, ref key } => {
+                    layout.regular[index].read_element(index, row, key)
+                }
+                Output::Writetime(index) => cell(index).map(|cell| bigint(cell.timestamp)),
+                Output::Ttl(index) => cell(index).and_then(ttl),
+                Output::Token => Some(bigint(CassandraMurmur3::token(routing_key))),
+                Output::Call(function) => Some(function.call()),
+                Output::Count => None,
+            });
+        }
+        Some(projected)
     }
+}
+
+impl<'a> Values<'a> {
+    pub(super) fn new(layout: &'a Layout, routing_key: &Bytes, row: &'a Row) -> Result<Self> {
+        let corrupt = || Error::Server("the key of a row is corrupt".to_owned());
+        let partition_key = layout.split_routing_key(routing_key.clone()).ok_or_else(corrupt)?;
+        let clustering_key =
+            sortable::split(&row.key, &layout.clustering_key).ok_or_else(corrupt)?;
+        Ok(Self { layout, partition_key, clustering_key, row })
+    }
+
+    pub(super) fn at(&self, place: Place) -> Result<Option<Bytes>> {
+        match place {
+            Place::Partition(index) => Ok(Some(self.partition_key[index].clone())),
+            Place::Clustering(index) => Ok(Some(self.clustering_key[index].clone())),
+            Place::Regular(index) => self.layout.regular[index].read(index, self.row),
+        }
+    }
+}
+
+fn share(output: Output, earlier: &[Output]) -> Output {
+    let Output::Column(place) = output else { return output };
+    let twin = earlier.iter().position(|it| matches!(it, Output::Column(other) if *other == place));
+    twin.map_or(output, Output::Repeated)
 }
 
 fn resolve(selector: Selector, layout: &Layout) -> Result<(Output, Column)> {
     let regular = |name: &str| match layout.find(name)? {
+        (_, Column { kind, .. }) if kind.is_multi_cell() || *kind == Type::Counter => {
+            Err(unsupported(format!("writetime and TTL of the {kind} {name}")))
+        }
         (Place::Regular(index), _) => Ok(index),
         _ => Err(invalid(format!("the key column {name} has no writetime and no TTL"))),
     };
@@ -152,6 +192,7 @@ fn resolve(selector: Selector, layout: &Layout) -> Result<(Output, Column)> {
             let (place, column) = layout.find(&name)?;
             (Output::Column(place), column.clone())
         }
+        Selector::Element { column, key, text } => resolve_element(&column, key, &text, layout)?,
         Selector::Writetime(name) => {
             let column = Column::new(&format!("writetime({name})"), Type::Bigint);
             (Output::Writetime(regular(&name)?), column)
@@ -167,6 +208,19 @@ fn resolve(selector: Selector, layout: &Layout) -> Result<(Output, Column)> {
         Selector::Count => (Output::Count, Column::new("count", Type::Bigint)),
         Selector::Call(function) => (Output::Call(function), function.result()),
     })
+}
+
+fn resolve_element(name: &str, key: Term, text: &str, layout: &Layout) -> Result<(Output, Column)> {
+    let (Place::Regular(index), column) = layout.find(name)? else {
+        return Err(unsupported("selecting an element of a key column"));
+    };
+    if !matches!(key, Term::Literal(_)) {
+        return Err(unsupported("selecting an element by anything but a constant"));
+    }
+
+    let key = Markers::default().operand(key, &column.subscript()?)?.evaluate(&[])?;
+    let output = Output::Element { index, key: column.check_subscript(key)? };
+    Ok((output, Column::new(&format!("{name}{text:.255}"), column.element()?.kind)))
 }
 
 fn check_token_columns(names: &[String], layout: &Layout) -> Result<()> {

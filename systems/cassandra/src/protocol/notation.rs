@@ -37,10 +37,7 @@ pub(crate) trait Take: Buf {
     }
 
     fn take_nullable(&mut self) -> Result<Option<Bytes>> {
-        match self.take_value()? {
-            Value::Set(bytes) => Ok(Some(bytes)),
-            Value::Null | Value::Unset => Ok(None),
-        }
+        self.take_value().map(Value::into_bytes)
     }
 }
 

@@ -6,6 +6,7 @@ use bytes::{Buf as _, Bytes};
 
 use super::notation::Take as _;
 use super::{Header, Topic, opcode};
+use crate::cql::BatchKind;
 use crate::error::{Error, Result, check_limit, unsupported};
 use crate::level::Level;
 use crate::value::Value;
@@ -34,12 +35,14 @@ pub(crate) enum Source {
 }
 
 pub(crate) struct Batch {
-    pub(crate) is_logged: bool,
+    pub(crate) kind: BatchKind,
     pub(crate) statements: Vec<Invocation>,
 }
 
 pub(crate) struct Parameters {
     pub(crate) level: Level,
+    /// For the Paxos of a conditional write.
+    pub(crate) serial_level: Level,
     pub(crate) page_size: Option<usize>,
     pub(crate) paging_state: Option<Bytes>,
     pub(crate) timestamp: Option<i64>,
@@ -101,10 +104,10 @@ fn run(source: Source, input: &mut Bytes) -> Result<Request> {
 }
 
 fn batch(input: &mut Bytes) -> Result<Request> {
-    let is_logged = match input.try_get_u8()? {
-        0 => true,
-        1 => false,
-        2 => return Err(unsupported("counters")),
+    let kind = match input.try_get_u8()? {
+        0 => BatchKind::Logged,
+        1 => BatchKind::Unlogged,
+        2 => BatchKind::Counter,
         other => return Err(Error::Protocol(format!("unknown kind of batch {other}"))),
     };
     let mut statements = Vec::new();
@@ -122,7 +125,7 @@ fn batch(input: &mut Bytes) -> Result<Request> {
     }
     let level = Level(input.try_get_u16()?);
     let flags = input.try_get_u8()?;
-    Ok(Request::Batch(Batch { is_logged, statements }, parameters(level, flags, input)?))
+    Ok(Request::Batch(Batch { kind, statements }, parameters(level, flags, input)?))
 }
 
 fn invocation(source: Source, flags: u8, input: &mut Bytes) -> Result<Invocation> {
@@ -138,7 +141,13 @@ fn invocation(source: Source, flags: u8, input: &mut Bytes) -> Result<Invocation
 }
 
 fn parameters(level: Level, flags: u8, input: &mut Bytes) -> Result<Parameters> {
-    let mut parameters = Parameters { level, page_size: None, paging_state: None, timestamp: None };
+    let mut parameters = Parameters {
+        level,
+        serial_level: Level::SERIAL,
+        page_size: None,
+        paging_state: None,
+        timestamp: None,
+    };
     if flags & flag::PAGE_SIZE != 0 {
         parameters.page_size = input.try_get_i32()?.try_into().ok().filter(|size| *size > 0);
     }
@@ -146,8 +155,7 @@ fn parameters(level: Level, flags: u8, input: &mut Bytes) -> Result<Parameters> 
         parameters.paging_state = input.take_nullable()?.filter(|state| !state.is_empty());
     }
     if flags & flag::SERIAL_LEVEL != 0 {
-        // Only conditions would use it.
-        input.try_get_u16()?;
+        parameters.serial_level = Level(input.try_get_u16()?);
     }
     if flags & flag::TIMESTAMP != 0 {
         parameters.timestamp = Some(input.try_get_i64()?);

@@ -7,10 +7,9 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 
 use super::notation::Put as _;
 use super::{CQL_VERSION, Header, opcode};
-use crate::error::{Error, Result, Shortfall, check_limit};
+use crate::error::{Error, Result, Shortfall, WriteKind, check_limit};
 use crate::plan::Plan;
-use crate::schema::{Notice, Table};
-use crate::uuid::Uuid;
+use crate::schema::{Effect, Notice, Table};
 use crate::value::{Type, inet};
 
 pub(crate) enum Response {
@@ -19,7 +18,7 @@ pub(crate) enum Response {
     Void,
     Rows(Rows),
     Keyspace(String),
-    Prepared(Uuid, Arc<Plan>),
+    Prepared(Bytes, Arc<Plan>),
     SchemaChange(Notice),
     Event(Event),
     Error(Error),
@@ -45,6 +44,7 @@ pub(crate) enum Event {
     Schema(Notice),
     Status { address: SocketAddr, is_up: bool },
     NewNode(SocketAddr),
+    RemovedNode(SocketAddr),
 }
 
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
@@ -92,7 +92,7 @@ impl Response {
             }
             Self::Prepared(id, plan) => {
                 out.put_i32(PREPARED);
-                out.put_string(id.0);
+                out.put_string(id);
                 put_markers(&plan, out);
                 put_metadata(plan.result_fields(), None, out);
             }
@@ -107,6 +107,8 @@ impl Response {
 }
 
 impl Rows {
+    pub(crate) const BYTES_MAX: usize = 16 << 20;
+
     pub(crate) fn new(fields: Arc<[Field]>) -> Self {
         Self { fields, count: 0, values: BytesMut::new(), paging_state: None }
     }
@@ -114,7 +116,7 @@ impl Rows {
     pub(crate) fn push(&mut self, row: impl IntoIterator<Item = Option<Bytes>>) -> Result<()> {
         for value in row {
             self.values.put_value(value.as_deref());
-            check_limit("bytes in one page of a result", self.values.len(), RESULT_BYTES_MAX)?;
+            check_limit("bytes in one page of a result", self.values.len(), Self::BYTES_MAX)?;
         }
         self.count += 1;
         Ok(())
@@ -134,7 +136,7 @@ impl Event {
         match self {
             Self::Schema(_) => Topic::Schema,
             Self::Status { .. } => Topic::Status,
-            Self::NewNode(_) => Topic::Topology,
+            Self::NewNode(_) | Self::RemovedNode(_) => Topic::Topology,
         }
     }
 }
@@ -197,31 +199,43 @@ fn put_fields(fields: &[Field], out: &mut BytesMut) {
 }
 
 fn put_type(kind: &Type, out: &mut BytesMut) {
-    let ids: &[u16] = match kind {
-        Type::Bigint => &[type_id::BIGINT],
-        Type::Blob => &[type_id::BLOB],
-        Type::Boolean => &[type_id::BOOLEAN],
-        Type::Double => &[type_id::DOUBLE],
-        Type::Int => &[type_id::INT],
-        Type::Timestamp => &[type_id::TIMESTAMP],
-        Type::Uuid => &[type_id::UUID],
-        Type::Text => &[type_id::TEXT],
-        Type::Timeuuid => &[type_id::TIMEUUID],
-        Type::Inet => &[type_id::INET],
-        Type::List(_) => &[type_id::LIST],
-        Type::TextMap => &[type_id::MAP, type_id::TEXT, type_id::TEXT],
-        Type::TextSet => &[type_id::SET, type_id::TEXT],
+    let id = match kind {
+        Type::Ascii => type_id::ASCII,
+        Type::Bigint => type_id::BIGINT,
+        Type::Blob => type_id::BLOB,
+        Type::Boolean => type_id::BOOLEAN,
+        Type::Counter => type_id::COUNTER,
+        Type::Decimal => type_id::DECIMAL,
+        Type::Double => type_id::DOUBLE,
+        Type::Float => type_id::FLOAT,
+        Type::Int => type_id::INT,
+        Type::Timestamp => type_id::TIMESTAMP,
+        Type::Uuid => type_id::UUID,
+        Type::Text => type_id::TEXT,
+        Type::Varint => type_id::VARINT,
+        Type::Timeuuid => type_id::TIMEUUID,
+        Type::Inet => type_id::INET,
+        Type::Date => type_id::DATE,
+        Type::Time => type_id::TIME,
+        Type::Smallint => type_id::SMALLINT,
+        Type::Tinyint => type_id::TINYINT,
+        Type::List(_) => type_id::LIST,
+        Type::Map(..) => type_id::MAP,
+        Type::Set(_) => type_id::SET,
+        Type::Frozen(kind) => return put_type(kind, out),
     };
-    for id in ids {
-        out.put_u16(*id);
-    }
-    if let Type::List(element) = kind {
-        put_type(element, out);
+    out.put_u16(id);
+    for item in kind.item_types() {
+        put_type(item, out);
     }
 }
 
 fn put_notice(notice: &Notice, out: &mut BytesMut) {
-    out.put_string(if notice.is_created { "CREATED" } else { "DROPPED" });
+    out.put_string(match notice.effect {
+        Effect::Created => "CREATED",
+        Effect::Updated => "UPDATED",
+        Effect::Dropped => "DROPPED",
+    });
     out.put_string(if notice.table.is_some() { "TABLE" } else { "KEYSPACE" });
     out.put_string(&notice.keyspace);
     if let Some(table) = &notice.table {
@@ -236,6 +250,7 @@ fn put_event(event: &Event, out: &mut BytesMut) {
         Event::Status { address, is_up: true } => ("UP", address),
         Event::Status { address, is_up: false } => ("DOWN", address),
         Event::NewNode(address) => ("NEW_NODE", address),
+        Event::RemovedNode(address) => ("REMOVED_NODE", address),
     };
     out.put_string(change);
     out.put_u8(if address.is_ipv4() { 4 } else { 16 });
@@ -252,9 +267,16 @@ fn put_error(error: &Error, out: &mut BytesMut) {
             out.put_count(shortfall.needed);
             out.put_count(shortfall.found);
         }
-        Error::WriteTimeout { shortfall, is_batch } => {
+        Error::WriteTimeout { shortfall, kind } => {
             put_timeout(shortfall, out);
-            out.put_string(if *is_batch { "UNLOGGED_BATCH" } else { "SIMPLE" });
+            out.put_string(match kind {
+                WriteKind::Simple => "SIMPLE",
+                WriteKind::UnloggedBatch => "UNLOGGED_BATCH",
+                WriteKind::Batch => "BATCH",
+                WriteKind::BatchLog => "BATCH_LOG",
+                WriteKind::Counter => "COUNTER",
+                WriteKind::Cas => "CAS",
+            });
         }
         Error::ReadTimeout(shortfall) => {
             put_timeout(shortfall, out);
@@ -277,16 +299,25 @@ fn put_timeout(shortfall: &Shortfall, out: &mut BytesMut) {
 }
 
 pub(crate) mod type_id {
+    pub(crate) const ASCII: u16 = 0x01;
     pub(crate) const BIGINT: u16 = 0x02;
     pub(crate) const BLOB: u16 = 0x03;
     pub(crate) const BOOLEAN: u16 = 0x04;
+    pub(crate) const COUNTER: u16 = 0x05;
+    pub(crate) const DECIMAL: u16 = 0x06;
     pub(crate) const DOUBLE: u16 = 0x07;
+    pub(crate) const FLOAT: u16 = 0x08;
     pub(crate) const INT: u16 = 0x09;
     pub(crate) const TIMESTAMP: u16 = 0x0B;
     pub(crate) const UUID: u16 = 0x0C;
     pub(crate) const TEXT: u16 = 0x0D;
+    pub(crate) const VARINT: u16 = 0x0E;
     pub(crate) const TIMEUUID: u16 = 0x0F;
     pub(crate) const INET: u16 = 0x10;
+    pub(crate) const DATE: u16 = 0x11;
+    pub(crate) const TIME: u16 = 0x12;
+    pub(crate) const SMALLINT: u16 = 0x13;
+    pub(crate) const TINYINT: u16 = 0x14;
     pub(crate) const LIST: u16 = 0x20;
     pub(crate) const MAP: u16 = 0x21;
     pub(crate) const SET: u16 = 0x22;
@@ -303,8 +334,6 @@ const SCHEMA_CHANGE: i32 = 5;
 const ONE_TABLE: i32 = 1;
 pub(crate) const HAS_MORE_PAGES: i32 = 2;
 const NO_METADATA: i32 = 4;
-
-const RESULT_BYTES_MAX: usize = 16 << 20;
 
 /// A message may quote its request.
 const MESSAGE_CHARS_MAX: usize = 1000;

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::take_bytes;
+use quorate_partitioning::CassandraMurmur3;
 use serde::{Deserialize, Serialize};
 
 use super::TableId;
 use crate::cql::{Property, TableDefinition};
 use crate::error::{Error, Result, check_limit, invalid, unsupported};
+use crate::packed::pack;
 use crate::value::Type;
 
 #[derive(PartialEq)]
@@ -22,11 +24,11 @@ pub(crate) struct Table {
     pub(crate) layout: Arc<Layout>,
 }
 
-#[derive(Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[derive(Clone, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub(crate) struct Layout {
     pub(crate) partition_key: Vec<Column>,
     pub(crate) clustering_key: Vec<Column>,
-    /// Sorted by name.
+    /// Cells refer to these by index, so added columns come last. The first ones are sorted.
     pub(crate) regular: Vec<Column>,
     pub(crate) options: Options,
 }
@@ -38,7 +40,7 @@ pub(crate) struct Column {
     pub(crate) is_descending: bool,
 }
 
-#[derive(Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[derive(Clone, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub(crate) struct Options {
     pub(crate) comment: String,
     /// In seconds; 0 for none.
@@ -52,6 +54,13 @@ pub(crate) enum Place {
     Partition(usize),
     Clustering(usize),
     Regular(usize),
+}
+
+impl Table {
+    /// Returns a hash of the full name and the type of `column`. It outlives the table's id.
+    pub(crate) fn fingerprint(&self, column: &Column) -> i64 {
+        CassandraMurmur3::token(&pack(&(&self.keyspace, &self.name, &column.name, &column.kind)))
+    }
 }
 
 impl Layout {
@@ -79,18 +88,43 @@ impl Layout {
         }
         let regular = columns.into_values().collect();
         let options = Options::new(definition.properties)?;
-        Ok(Self { partition_key, clustering_key, regular, options })
+        let layout = Self { partition_key, clustering_key, regular, options };
+        layout.check_keys()?;
+        layout.check_counters(layout.has_counters())?;
+        Ok(layout)
     }
 
-    /// Returns the columns in the order of `SELECT *`.
+    /// Returns the layout after `ALTER TABLE .. ADD`.
+    pub(crate) fn add(&self, columns: &[Column], if_not_exists: bool) -> Result<Self> {
+        check_limit("columns", columns.len(), Self::COLUMNS_MAX)?;
+        let mut layout = self.clone();
+        for column in columns {
+            if layout.find(&column.name).is_err() {
+                layout.regular.push(column.clone());
+            } else if !if_not_exists {
+                return Err(invalid(format!("the column {} already exists", column.name)));
+            }
+        }
+
+        check_limit("columns", layout.places().count(), Self::COLUMNS_MAX)?;
+        layout.check_counters(self.has_counters())?;
+        Ok(layout)
+    }
+
+    pub(crate) fn has_counters(&self) -> bool {
+        self.regular.iter().any(|column| column.kind == Type::Counter)
+    }
+
+    /// Returns the columns in the order of `SELECT *`: the primary key, and the others by name.
     pub(crate) fn columns(&self) -> impl Iterator<Item = (Place, &Column)> {
-        let partition = (0..).map(Place::Partition).zip(&self.partition_key);
-        let clustering = (0..).map(Place::Clustering).zip(&self.clustering_key);
-        partition.chain(clustering).chain((0..).map(Place::Regular).zip(&self.regular))
+        let mut columns: Vec<_> = self.places().collect();
+        let keys = self.partition_key.len() + self.clustering_key.len();
+        columns[keys..].sort_by_key(|(_, column)| &column.name);
+        columns.into_iter()
     }
 
     pub(crate) fn find(&self, name: &str) -> Result<(Place, &Column)> {
-        let found = self.columns().find(|(_, column)| column.name == name);
+        let found = self.places().find(|(_, column)| column.name == name);
         found.ok_or_else(|| invalid(format!("Undefined column name {name}")))
     }
 
@@ -118,6 +152,34 @@ impl Layout {
             key.try_get_u8().ok()?;
         }
         Some(values)
+    }
+
+    fn places(&self) -> impl Iterator<Item = (Place, &Column)> {
+        let partition = (0..).map(Place::Partition).zip(&self.partition_key);
+        let clustering = (0..).map(Place::Clustering).zip(&self.clustering_key);
+        partition.chain(clustering).chain((0..).map(Place::Regular).zip(&self.regular))
+    }
+
+    fn check_keys(&self) -> Result<()> {
+        for Column { name, kind, .. } in self.partition_key.iter().chain(&self.clustering_key) {
+            if *kind == Type::Counter {
+                return Err(invalid(format!("the key column {name} cannot be a counter")));
+            }
+            if kind.is_multi_cell() {
+                return Err(invalid(format!("the key column {name} must be frozen<{kind}>")));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_counters(&self, has_counters: bool) -> Result<()> {
+        if self.regular.iter().any(|column| (column.kind == Type::Counter) != has_counters) {
+            return Err(invalid("counters need a table that has only counters and its key"));
+        }
+        if has_counters && self.options.default_time_to_live > 0 {
+            return Err(invalid("counters take no TTL"));
+        }
+        Ok(())
     }
 
     pub(crate) const COLUMNS_MAX: usize = 1024;

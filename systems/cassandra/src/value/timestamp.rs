@@ -1,4 +1,4 @@
-//! Reads timestamps such as `2024-02-29`, `2024-02-29 13:05` and `2024-02-29T13:05:09.25+01:00`.
+//! Reads dates, times of day, and timestamps such as `2024-02-29T13:05:09.25+01:00`.
 
 use std::ops::RangeInclusive;
 
@@ -11,9 +11,19 @@ pub(super) fn parse(text: &str) -> Option<i64> {
     let (time, zone) = rest.split_at(rest.find(['+', '-', 'Z', 'U', 'G']).unwrap_or(rest.len()));
     let millis = match time.trim_end() {
         "" => 0,
-        time => millis_of_day(time.strip_prefix([' ', 'T'])?)?,
+        time => nanos_of_day(time.strip_prefix([' ', 'T'])?)? / 1_000_000,
     };
     Some(days_since_1970(date)? * 86_400_000 + millis - offset_minutes(zone)? * 60_000)
+}
+
+/// Returns the number of the day, where 1 January 1970 is 2^31.
+pub(super) fn parse_date(text: &str) -> Option<u32> {
+    text.parse().ok().or_else(|| (days_since_1970(text)? + (1 << 31)).try_into().ok())
+}
+
+/// Returns the nanoseconds since midnight.
+pub(super) fn parse_time(text: &str) -> Option<i64> {
+    text.parse().ok().or_else(|| nanos_of_day(text))
 }
 
 fn days_since_1970(date: &str) -> Option<i64> {
@@ -30,7 +40,7 @@ fn days_since_1970(date: &str) -> Option<i64> {
     Some(before_year + before_month + number(day, 1..=lengths[month])? - 1)
 }
 
-fn millis_of_day(time: &str) -> Option<i64> {
+fn nanos_of_day(time: &str) -> Option<i64> {
     let (hours, rest) = time.split_once(':')?;
     let (minutes, rest) = rest.split_once(':').unwrap_or((rest, "0"));
     let (seconds, fraction) = rest.split_once('.').unwrap_or((rest, "0"));
@@ -40,7 +50,7 @@ fn millis_of_day(time: &str) -> Option<i64> {
         return None;
     }
     let nanos = number(&format!("{fraction:0<9}"), 0..=999_999_999)?;
-    Some(seconds * 1000 + nanos / 1_000_000)
+    Some(seconds * 1_000_000_000 + nanos)
 }
 
 fn offset_minutes(zone: &str) -> Option<i64> {
