@@ -1,35 +1,51 @@
-//! The copy that this node has of one `leaderless::Store`.
+//! The copy that this node has of the `leaderless::Store`.
 
+mod counters;
 mod lifecycle;
 mod log;
+mod paxos;
+mod purges;
+mod reads;
 mod set_aside;
+mod staging;
 mod writes;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use quorate_core::{DecodeError, Instant, RequestId};
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{Condition, Failed, Found, Refused, Stats, Status, Store};
+use quorate_replication::leaderless::{
+    Condition, Failed, Found, Page, Refused, Scan, Stats, Status, Store,
+};
 use quorate_transport::{CallError, Callers, Handle};
 use tokio::time::sleep;
 
 use self::log::Log;
-use self::writes::Queues;
-use crate::call::{Answer, Listing, Miss, Operation, Outcome};
+use self::paxos::Queues;
+use crate::arguments::Options;
+use crate::call::{Miss, Outcome};
 use crate::error::{Error, invalid};
-use crate::partition::Partition;
-use crate::schema::TableId;
+use crate::operation::Answer;
+use crate::uuid::random;
 
-pub(crate) use lifecycle::{Opened, store_config};
+pub(crate) use lifecycle::{Opened, read_store, store_config};
+pub(crate) use paxos::Turn;
+pub(crate) use purges::Dead;
+pub(crate) use writes::Spread;
 
 pub(crate) struct Replica {
-    pub(crate) name: String,
     pub(crate) log: Log,
     handle: Handle<Store, Replies>,
     timeout: Duration,
+    /// The store has no limit of its own, because deletions and decided writes must pass.
+    max_bytes: u64,
+    /// Random for each start.
+    run: u64,
     /// Up to a second old.
     status: Mutex<Status>,
     queues: Mutex<Queues>,
@@ -38,39 +54,39 @@ pub(crate) struct Replica {
 type Replies = Callers<Result<Found, Failed>>;
 
 impl Replica {
-    pub(crate) async fn perform(self: &Arc<Self>, operation: Operation) -> Outcome {
-        match operation {
-            Operation::Write { key, cells, copies } => {
-                self.write(key, cells, copies).await.map(|()| Answer::Done)
-            }
-            Operation::Read { key, slice, copies } => {
-                let siblings = self.get(key, Copies::Number(copies)).await?;
-                Ok(Answer::Rows(Partition::from_siblings(&siblings)?.read(&slice)))
-            }
-            Operation::List { table, after } => self.list(table, after).await.map(Answer::Keys),
+    fn new(log: Log, handle: Handle<Store, Replies>, status: Status, options: &Options) -> Self {
+        Self {
+            log,
+            handle,
+            timeout: options.request_timeout,
+            max_bytes: u64::from(options.max_store_mib) << 20,
+            run: random(),
+            status: Mutex::new(status),
+            queues: Mutex::default(),
         }
     }
 
     /// Returns the siblings of `key`, after read repair has brought them to `copies` replicas.
-    pub(crate) async fn get(&self, key: Bytes, copies: Copies) -> Outcome<Vec<Bytes>> {
-        let found = self.request(move |store, now| Ok(store.get(now, key.clone(), copies)?));
-        Ok(found.await?.values)
+    pub(crate) async fn get(&self, key: Bytes, copies: Copies) -> Outcome<Found> {
+        self.request(move |store, now| Ok(store.get(now, key.clone(), copies)?)).await
     }
 
-    /// Replaces the siblings at this replica by the result of `change`, in one step.
-    ///
-    /// `Store::put` would also replace values that only other replicas hold, and lose their cells.
-    pub(crate) async fn update(
-        &self,
-        key: Bytes,
-        copies: Copies,
-        change: impl Fn(&[Bytes]) -> Outcome<Option<Bytes>> + Send + Sync + 'static,
-    ) -> Outcome<()> {
-        let replacing = self.request(move |store, now| {
-            let own = store.peek(&key);
-            Ok(store.replace(now, key.clone(), change(&own.values)?, own.seen, copies)?)
+    /// Returns the next entries of the own copy, as many as delay other requests only briefly.
+    pub(crate) async fn peek_chunk(&self, scan: Scan) -> Outcome<Vec<(Bytes, Found)>> {
+        let peeking = self.inspect(move |store| {
+            require_complete(store)?;
+            let mut chunk = Vec::new();
+            let mut bytes = 0;
+            for (key, found) in store.peek_range(&scan).take(CHUNK_KEYS_MAX) {
+                bytes += entry_bytes(&key, &found);
+                chunk.push((key, found));
+                if bytes > CHUNK_BYTES {
+                    break;
+                }
+            }
+            Ok(chunk)
         });
-        replacing.await.map(drop)
+        peeking.await?
     }
 
     /// Runs `look` on the own copy, even if that is incomplete or not durable.
@@ -94,23 +110,10 @@ impl Replica {
         self.status.lock().condition == Condition::Complete
     }
 
-    async fn list(&self, table: TableId, after: Option<Bytes>) -> Outcome<Listing> {
-        let listing = self.inspect(move |store| {
-            require_complete(store)?;
-            let prefix = table.store_key(&[]);
-            let mut listing = Listing::default();
-            for ((key, _), examined) in store.iter(after.as_deref()).zip(1..) {
-                if key.starts_with(&prefix) {
-                    listing.keys.push(key.clone());
-                }
-                if listing.keys.len() == LISTED_MAX || examined == EXAMINED_MAX {
-                    listing.reached = Some(key);
-                    break;
-                }
-            }
-            Ok(listing)
-        });
-        listing.await?
+    /// Like [`get`](Self::get), for the first page of `scan`.
+    async fn scan(&self, scan: Scan, copies: Copies) -> Outcome<Box<Page>> {
+        let found = self.request(move |store, now| Ok(store.scan(now, scan.clone(), copies)?));
+        Ok(found.await?.page.ok_or_else(Answer::unexpected)?)
     }
 
     /// Backpressure: while the store is busy, a request waits for up to half of its time.
@@ -122,25 +125,49 @@ impl Replica {
         let mut pause = Duration::from_millis(4);
         loop {
             let begin = Arc::clone(&begin);
-            let call = self.handle.call(move |store, now| {
-                require_complete(store)?;
-                begin(store, now)
-            });
-            let miss = match call.await {
-                Ok(Ok(found)) => return Ok(found),
-                Ok(Err(Failed::Refused(refused))) => refused.into(),
-                Ok(Err(Failed::TooFew { answered, .. })) => Miss::TimedOut { answered },
-                Err(CallError::Refused(miss)) => miss,
-                Err(CallError::Command(_)) => Miss::Busy,
-                Ok(Err(_)) | Err(_) => Miss::TimedOut { answered: 0 },
-            };
-            if !matches!(miss, Miss::Busy) || pause > self.timeout / 4 {
-                return Err(miss);
+            let outcome = self.request_once(move |store, now| begin(store, now)).await;
+            if !matches!(outcome, Err(Miss::Busy)) || pause > self.timeout / 4 {
+                return outcome;
             }
             sleep(pause).await;
             pause *= 2;
         }
     }
+
+    async fn request_once(
+        &self,
+        begin: impl FnOnce(&mut Store, Instant) -> Outcome<RequestId> + Send + 'static,
+    ) -> Outcome<Found> {
+        let call = self.handle.call(move |store, now| {
+            require_complete(store)?;
+            begin(store, now)
+        });
+        match call.await {
+            Ok(Ok(found)) => Ok(found),
+            Ok(Err(Failed::Refused(refused))) => Err(refused.into()),
+            Ok(Err(Failed::TooFew { answered, .. })) => Err(Miss::TimedOut { answered }),
+            Err(CallError::Refused(miss)) => Err(miss),
+            Err(CallError::Command(_)) => Err(Miss::Busy),
+            Ok(Err(_)) | Err(_) => Err(Miss::TimedOut { answered: 0 }),
+        }
+    }
+}
+
+/// Runs a bounded number of `requests` at a time, until one fails.
+pub(crate) async fn run_all<T, E>(
+    requests: impl IntoIterator<Item = impl Future<Output = Result<T, E>>>,
+) -> Result<(), E> {
+    let mut requests = requests.into_iter();
+    let mut running: FuturesUnordered<_> = requests.by_ref().take(CONCURRENT_MAX).collect();
+    while let Some(outcome) = running.next().await {
+        outcome?;
+        running.extend(requests.next());
+    }
+    Ok(())
+}
+
+fn entry_bytes(key: &[u8], found: &Found) -> usize {
+    key.len() + found.values.iter().map(Bytes::len).sum::<usize>()
 }
 
 /// The store would let a request wait for the refill, while another replica can serve it at once.
@@ -151,14 +178,10 @@ fn require_complete(store: &Store) -> Outcome<()> {
 impl From<Refused> for Miss {
     fn from(refused: Refused) -> Self {
         match refused {
-            Refused::Full => Self::Busy,
+            Refused::Full | Refused::Preempted => Self::Busy,
             Refused::DiskFull => Self::DiskFull,
             Refused::Refilling | Refused::Outdated => Self::Absent,
-            Refused::StoreFull { bytes, max_store_bytes } => {
-                let sizes = format!("{bytes}, and the limit is {max_store_bytes}");
-                let remedy = "delete partitions, or raise --max-store-mib";
-                invalid(format!("too many bytes in a store: {sizes}; {remedy}")).into()
-            }
+            Refused::NotReplica | Refused::NoMember | Refused::Impossible { .. } => Self::Moved,
             other => invalid(other).into(),
         }
     }
@@ -170,7 +193,8 @@ impl From<DecodeError> for Miss {
     }
 }
 
-const LISTED_MAX: usize = 128;
+const CHUNK_KEYS_MAX: usize = 256;
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// Other requests wait during a listing.
-const EXAMINED_MAX: usize = 4096;
+/// Concurrent requests share syncs.
+const CONCURRENT_MAX: usize = 256;

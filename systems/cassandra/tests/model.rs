@@ -30,7 +30,16 @@ struct Selection {
 
 #[tokio::test]
 async fn siblings_merge_and_slices_page_as_in_the_model() {
-    let mut cassandra = Cassandra::start(2, &[]).await;
+    compare(&[]).await;
+}
+
+#[tokio::test]
+async fn sweeps_change_no_result() {
+    compare(&["--sweep-interval-ms", "20"]).await;
+}
+
+async fn compare(arguments: &[&'static str]) {
+    let mut cassandra = Cassandra::start(2, arguments).await;
     cassandra.rows(1, ONE, TABLE).await;
     let mut model = Model { random: SplitMix64::new(54), cells: BTreeMap::new() };
     for id in [1, 2] {

@@ -95,10 +95,11 @@ async fn a_request_goes_on_to_the_next_replica_if_one_hangs() {
 #[tokio::test]
 async fn a_slow_replica_holds_up_no_quorum_and_catches_up() {
     let cassandra = Cassandra::with_timeout(3, "4000", &[]).await;
-    // The link would need minutes for all versions of the partition.
+    // The link would need minutes for all versions of the row.
     cassandra.set_fault(3, "SLOW", "20000").await;
     for row in 0..100 {
-        cassandra.rows(1, QUORUM, &insert(1, row, &"x".repeat(600))).await;
+        cassandra.rows(1, QUORUM, &insert(1, 0, &"x".repeat(600 * row as usize))).await;
+        cassandra.rows(1, QUORUM, &insert(1, row, "")).await;
     }
     cassandra.wait_for_rows(3, ONE, COUNT, &["100"]).await;
 }

@@ -1,93 +1,156 @@
-//! Takes an operation to a replica of its store, which then gathers the quorum.
+//! Takes a task to a replica of its key, which then gathers the quorum.
 //!
 //! ```text
 //! too few replicas are available ---------------------------------> unavailable: nothing written
 //! else: the own replica, or another --- refuses, or is slow ---> the next one
+//!                                   +-- has another layout ------> pause, and route again
 //!                                   +-- any outcome is unknown ---> timeout: may be written
 //! ```
 
 use std::pin::pin;
+use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use quorate_core::NodeId;
+use quorate_replication::leaderless::{Layout, Placement};
 use tokio::time::{Instant, sleep};
 
 use super::Node;
-use crate::call::{Answer, Call, Miss, Operation};
-use crate::error::{Error, Result, Shortfall};
-use crate::level::Level;
-use crate::ring::StoreId;
+use crate::call::{Call, Miss};
+use crate::error::{Error, Result, Shortfall, WriteKind};
+use crate::key::bucket;
+use crate::level::{Level, Needed};
+use crate::operation::{Answer, Operation, Task};
 
 /// Enough available replicas for a consistency level.
+#[derive(Clone)]
 pub(crate) struct Route {
     pub(crate) copies: usize,
-    store: StoreId,
+    pub(super) key: Bytes,
+    factor: Option<usize>,
     level: Level,
-    /// In the order in which they are tried.
+    needed: Needed,
+    /// In the order of [`leaders`].
     replicas: Vec<NodeId>,
+    layout: u64,
 }
 
 impl Node {
-    pub(crate) fn route(&self, store: StoreId, factor: usize, level: Level) -> Result<Route> {
-        let copies = level.copies(factor)?;
-        let mut replicas = self.available_replicas(store);
-        if replicas.len() < copies {
-            let found = replicas.len();
-            return Err(Error::Unavailable(Shortfall { level, needed: copies, found }));
+    /// With a replication `factor`, the level also counts replicas for which the ring has no nodes.
+    pub(crate) fn route(&self, key: Bytes, factor: Option<usize>, level: Level) -> Result<Route> {
+        let layout = self.layout();
+        let mut replicas = leaders(&layout, &key);
+        if replicas.is_empty() {
+            // Drivers send the statement again, and it is planned anew.
+            return Err(Error::Overloaded("the table has just been truncated or dropped".into()));
         }
-        // A node always begins with the same replica, so that a client at ONE sees its own writes.
-        let first = replicas.partition_point(|id| *id < self.id);
-        replicas.rotate_left(first);
-        // `false < true`, so full disks come last.
-        replicas.sort_by_cached_key(|id| self.has_full_disk(*id));
-        Ok(Route { copies, store, level, replicas })
+
+        let factor_in = |placement: &Placement| match placement.replicas(&key).len() {
+            count if count == placement.nodes().len() => count.max(factor.unwrap_or(0)),
+            count => count,
+        };
+        let require = |placement, found| {
+            let needed = level.copies(factor_in(placement))?;
+            if found < needed {
+                return Err(Error::Unavailable(Shortfall { level, needed, found }));
+            }
+            Ok(needed)
+        };
+
+        let needed = level.needed(factor_in(layout.current()), replicas.len())?;
+        replicas.retain(|id| self.is_available(*id));
+        let copies = require(layout.current(), replicas.len())?;
+        if let Some(target) = layout.target() {
+            // A node that has just begun to join is worth waiting for.
+            require(target, target.replicas(&key).iter().filter(|id| self.is_up(**id)).count())?;
+        }
+        Ok(Route { key, factor, level, copies, needed, replicas, layout: layout.version() })
     }
 
-    /// Returns the answers of `count` replicas.
-    ///
+    /// Returns the answer of one replica, within one and a half request timeouts.
+    pub(crate) async fn send(&self, route: &Route, task: Task) -> Result<Answer> {
+        let deadline = Instant::now() + self.options.request_timeout * 3 / 2;
+        let mut gravest = Miss::Absent;
+        let mut rerouted = None;
+        loop {
+            let route = rerouted.as_ref().unwrap_or(route);
+            let misses = match self.try_replicas(route, &task, deadline).await {
+                Ok(answer) => return Ok(answer),
+                Err(misses) => misses,
+            };
+
+            // A replica that loses a key in the middle of a request reports no copies.
+            let has_moved = self.layout().version() != route.layout
+                || misses
+                    .iter()
+                    .any(|it| matches!(it, Miss::Moved | Miss::TimedOut { answered: 0 }));
+            gravest = misses.into_iter().fold(gravest, Miss::or_graver);
+            let is_unknown = matches!(gravest, Miss::TimedOut { .. });
+            let error = gravest.clone().into_error(route.shortfall(0), task.write_kind());
+            if !has_moved || !gravest.allows_retry(&task) || Instant::now() + PAUSE >= deadline {
+                return Err(error);
+            }
+
+            sleep(PAUSE).await;
+            let again = self.route(route.key.clone(), route.factor, route.level);
+            rerouted = Some(again.map_err(|refusal| if is_unknown { error } else { refusal })?);
+        }
+    }
+
     /// Requests are hedged, because a replica may hang for seconds before gossip reports it.
-    pub(crate) async fn gather(
+    async fn try_replicas(
         &self,
         route: &Route,
-        operation: Operation,
-        count: usize,
-    ) -> Result<Vec<Answer>> {
-        let hedge_delay = self.options.request_timeout / 2;
-        let deadline = Instant::now() + self.options.request_timeout + hedge_delay;
-        let attempt = |replica: &NodeId| {
-            let call = Call::Store(route.store, operation.clone());
-            self.call(*replica, call, deadline - Instant::now())
+        task: &Task,
+        deadline: Instant,
+    ) -> Result<Answer, Vec<Miss>> {
+        let attempt = |replica| {
+            let operation = Operation { task: task.clone(), needed: route.needed };
+            self.call(replica, Call::Store(operation), deadline - Instant::now())
         };
-        let mut untried = route.replicas.iter();
+        let mut untried = self.order(route, task).into_iter();
         let mut attempts = FuturesUnordered::new();
-        attempts.extend(untried.by_ref().take(count).map(attempt));
+        attempts.extend(untried.next().map(attempt));
+
+        // A second proposer would disturb the transactions of the first.
+        let is_hedged = task.is_idempotent() && !task.uses_paxos();
+        let hedge_delay = self.options.request_timeout / 2;
         let mut hedge = pin!(sleep(hedge_delay));
-        let mut answers = Vec::new();
         let mut misses = Vec::new();
-        while answers.len() < count {
+        loop {
             let outcome = tokio::select! {
                 biased;
                 outcome = attempts.next() => outcome,
-                () = &mut hedge => {
+                () = &mut hedge, if is_hedged => {
                     hedge.set(sleep(hedge_delay));
                     attempts.extend(untried.next().map(attempt));
                     continue;
                 }
             };
             match outcome {
-                Some(Ok(answer)) => answers.push(answer),
-                Some(Err(miss @ (Miss::Refused(_) | Miss::TimedOut { answered: 1.. }))) => {
-                    misses.push(miss);
-                }
+                Some(Ok(answer)) => return Ok(answer),
                 Some(Err(miss)) => {
+                    if miss.allows_retry(task) && Instant::now() < deadline {
+                        attempts.extend(untried.next().map(attempt));
+                    }
                     misses.push(miss);
-                    attempts.extend(untried.next().map(attempt));
                 }
-                None => return Err(route.explain(&operation, answers.len(), misses)),
+                None => return Err(misses),
             }
         }
-        Ok(answers)
+    }
+
+    fn order(&self, route: &Route, task: &Task) -> Vec<NodeId> {
+        let mut replicas = route.replicas.clone();
+        if !task.uses_paxos() {
+            // A node always begins with the same replica, so a client at ONE sees its own writes.
+            replicas.sort_by_key(|id| id.0.wrapping_sub(self.id.0));
+        }
+        // `false < true`, so full disks come last.
+        replicas.sort_by_cached_key(|id| self.has_full_disk(*id));
+        replicas
     }
 }
 
@@ -95,18 +158,13 @@ impl Route {
     pub(crate) const fn shortfall(&self, found: usize) -> Shortfall {
         Shortfall { level: self.level, needed: self.copies, found }
     }
-
-    fn explain(&self, operation: &Operation, answers: usize, misses: Vec<Miss>) -> Error {
-        let gravest = misses.into_iter().reduce(Miss::or_graver).unwrap_or(Miss::Absent);
-        gravest.into_error(self.shortfall(answers), matches!(operation, Operation::Write { .. }))
-    }
 }
 
 impl Miss {
     /// One unknown outcome outweighs all refusals, which promise that nothing was written.
     pub(super) fn or_graver(self, other: Self) -> Self {
         let gravity = |miss: &Self| match miss {
-            Self::Absent => 0,
+            Self::Absent | Self::Moved => 0,
             Self::Busy => 1,
             Self::DiskFull => 2,
             Self::Refused(_) => 3,
@@ -115,20 +173,40 @@ impl Miss {
         if gravity(&other) > gravity(&self) { other } else { self }
     }
 
-    pub(super) fn into_error(self, mut shortfall: Shortfall, is_write: bool) -> Error {
+    const fn allows_retry(&self, task: &Task) -> bool {
         match self {
-            Self::Absent => Error::Unavailable(shortfall),
+            Self::Absent | Self::Moved | Self::DiskFull => true,
+            Self::Busy => !task.uses_paxos(),
+            Self::TimedOut { answered: 0 } => task.is_idempotent(),
+            // Another replica would fare no better.
+            Self::Refused(_) | Self::TimedOut { .. } => false,
+        }
+    }
+
+    fn into_error(self, mut shortfall: Shortfall, kind: Option<WriteKind>) -> Error {
+        match self {
+            Self::Absent | Self::Moved => Error::Unavailable(shortfall),
             Self::Busy => Error::Overloaded("the replicas have too much unfinished work".into()),
             Self::DiskFull => Error::Overloaded("the disks of the replicas are full".into()),
             Self::Refused(error) => error,
             Self::TimedOut { answered } => {
-                shortfall.found = shortfall.found.max(answered);
-                if is_write {
-                    Error::WriteTimeout { shortfall, is_batch: false }
-                } else {
-                    Error::ReadTimeout(shortfall)
+                shortfall.found = answered;
+                match kind {
+                    Some(kind) => Error::WriteTimeout { shortfall, kind },
+                    None => Error::ReadTimeout(shortfall),
                 }
             }
         }
     }
 }
+
+/// Returns the replicas of `key` in an order that all nodes share, and that varies by bucket.
+pub(super) fn leaders(layout: &Layout, key: &[u8]) -> Vec<NodeId> {
+    let mut replicas: Vec<_> = layout.current().replicas(key).iter().copied().collect();
+    let first = usize::try_from(bucket(key)).unwrap_or(0) % replicas.len().max(1);
+    replicas.rotate_left(first);
+    replicas
+}
+
+/// The time for a new layout to arrive.
+const PAUSE: Duration = Duration::from_millis(20);

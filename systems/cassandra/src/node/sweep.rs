@@ -1,129 +1,152 @@
-//! Removes tombstones, expired cells, and the rows of dropped tables.
+//! Looks for tombstones, expired cells, deleted rows, and staged writes that were left behind.
 //!
-//! A tombstone must outlive every value that still has the deleted cell. No time can promise that,
-//! so the sweep reads the partition twice from all replicas:
-//!
-//! 1. After the first read, every replica has the tombstone. No later write copies the cell.
-//! 2. The second read brings all earlier writes to this replica, as siblings.
-//! 3. A value without the tombstone replaces these siblings.
+//! The batch log and the Paxos registers hold updates that may be written again at any time. A
+//! tombstone therefore stays until neither has an older update.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use quorate_replication::Copies;
-use quorate_replication::leaderless::Store;
+use quorate_replication::leaderless::{Found, Layout, Scan};
 use tokio::time::{Instant, sleep};
 
 use super::Node;
-use crate::call::Outcome;
+use super::routing::leaders;
+use super::transactions::Step;
+use crate::call::{Call, Miss, Outcome};
 use crate::clock::wall_seconds;
-use crate::partition::Partition;
-use crate::replica::Replica;
-use crate::ring::StoreId;
-use crate::schema::TableId;
+use crate::key::{Kind, PartitionKey, token_span};
+use crate::level::Needed;
+use crate::operation::{Answer, Operation, Task};
+use crate::partition::{Partition, only};
+use crate::replica::Dead;
+use crate::schema::Table;
 
-struct Stored {
-    key: Bytes,
-    siblings: Vec<Bytes>,
+/// Visits the keys of a table in their order, so that it meets each head before its rows.
+#[derive(Default)]
+struct Finder {
+    /// The last second whose tombstones may go.
+    cutoff: u64,
+    prefix: Bytes,
+    /// The range deletions of the partition with that prefix.
+    deletions: Partition,
+    found: BTreeMap<PartitionKey, Vec<Dead>>,
 }
 
 impl Node {
-    /// The replica with the lowest id sweeps a store.
     pub(super) async fn keep_sweeping(&self) {
         loop {
             sleep(self.options.sweep_interval).await;
-            for &store in self.replicas.keys() {
-                if store != StoreId::SCHEMA && self.ring.replicas(store)[0] == self.id {
-                    // The next round tries again.
-                    _ = self.sweep(store).await;
-                }
+            if self.is_serving() {
+                // The next round tries again.
+                _ = self.sweep().await;
             }
         }
     }
 
-    async fn sweep(&self, store: StoreId) -> Outcome<()> {
-        let replica = &self.replicas[&store];
-        let mut after = None;
-        while self.is_fully_available(store) {
-            let started_at = Instant::now();
-            let chunk = replica.inspect(move |store| next_chunk(store, after)).await?;
-            let Some(last) = chunk.last() else { break };
-            after = Some(last.key.clone());
-
-            let catalog = self.catalog()?;
-            let mut orphans: BTreeMap<TableId, Vec<Bytes>> = BTreeMap::new();
-            let mut purges = Vec::new();
-            for Stored { key, siblings } in chunk {
-                let Some((id, _)) = TableId::split_store_key(&key) else { continue };
-                let Some(table) = catalog.tables.get(&id) else {
-                    orphans.entry(id).or_default().push(key);
-                    continue;
-                };
-                let grace = table.layout.options.gc_grace_seconds.unsigned_abs();
-                let cutoff = wall_seconds().saturating_sub(grace.into());
-                if !Partition::from_siblings(&siblings)?.into_garbage(cutoff).is_empty() {
-                    purges.push(purge(replica, key, cutoff));
-                }
+    async fn sweep(&self) -> Outcome<()> {
+        // Without an answer from every node, only the rows below range deletions can go.
+        let horizon = self.batch_horizon().await.unwrap_or(0);
+        for table in self.catalog()?.tables.values() {
+            if let Err(Miss::Refused(error)) = self.sweep_table(table, horizon).await {
+                self.report(format_args!(
+                    "{}.{} is not swept: {error}",
+                    table.keyspace, table.name
+                ));
             }
-            // A key that fails must not keep the sweep from the later ones.
-            join_all(purges).await;
-            _ = self.remove_orphans(replica, orphans).await;
-            // Clients get at least half of the time.
-            sleep(started_at.elapsed().min(PAUSE_MAX)).await;
         }
         Ok(())
     }
 
-    /// Rows are removed only on evidence that their table is gone. An unknown table may be a new
-    /// one, or the operator may have lost the schema.
-    async fn remove_orphans(
-        &self,
-        replica: &Replica,
-        mut keys: BTreeMap<TableId, Vec<Bytes>>,
-    ) -> Outcome<()> {
-        if keys.is_empty() || !self.is_fully_available(StoreId::SCHEMA) {
+    /// Returns the second before which all logged batches are finished.
+    async fn batch_horizon(&self) -> Outcome<u64> {
+        let mut horizon = wall_seconds();
+        let layout = self.layout();
+        let ask = |id| {
+            let operation = Operation { task: Task::OldestLogged, needed: Needed::Number(1) };
+            self.call(id, Call::Store(operation), self.options.request_timeout)
+        };
+        for answer in try_join_all(layout.members().map(ask)).await? {
+            let Answer::OldestLogged(oldest) = answer else {
+                return Err(Answer::unexpected().into());
+            };
+            horizon = horizon.min(oldest.unwrap_or(u64::MAX));
+        }
+
+        // An entry that moves may have escaped both its old and its new replicas' answers.
+        if layout.target().is_some() || self.layout().version() != layout.version() {
+            return Err(Miss::Moved);
+        }
+        Ok(horizon)
+    }
+
+    async fn sweep_table(&self, table: &Table, horizon: u64) -> Outcome<()> {
+        let grace = u64::from(table.layout.options.gc_grace_seconds.unsigned_abs());
+        let mut finder = Finder { cutoff: horizon.saturating_sub(grace + 1), ..Finder::default() };
+        let mut span = token_span(table.id, &(i128::MIN..i128::MAX));
+        loop {
+            let started_at = Instant::now();
+            let chunk = self.replica.peek_chunk(Scan::new(span.clone())).await?;
+            let Some((last, _)) = chunk.last() else { return Ok(()) };
+            span.start = only(last).end;
+
+            let layout = self.layout();
+            for (stored, found) in chunk {
+                if self.sweeps(&layout, &stored) {
+                    finder.visit(stored, &found)?;
+                }
+            }
+
+            // A partition that fails must not keep the sweep from the later ones.
+            let found = std::mem::take(&mut finder.found);
+            join_all(found.into_iter().map(|(key, dead)| self.purge(key, dead))).await;
+            // Clients get at least half of the time.
+            sleep(started_at.elapsed().min(PAUSE_MAX)).await;
+        }
+    }
+
+    /// The replica that runs the transactions of a key also sweeps it, so the two do not compete.
+    fn sweeps(&self, layout: &Layout, key: &[u8]) -> bool {
+        leaders(layout, key).first() == Some(&self.id) && self.spread(key, Copies::All).has_all
+    }
+
+    async fn purge(&self, key: PartitionKey, dead: Vec<Dead>) -> Outcome<()> {
+        if !self.replica.get(key.register(), Copies::All).await?.values.is_empty() {
+            Box::pin(self.run_serially(&key, Step::Settle, Copies::Quorum)).await?;
+        }
+        self.replica.purge(&key, dead).await
+    }
+}
+
+impl Finder {
+    fn visit(&mut self, stored: Bytes, found: &Found) -> Outcome<()> {
+        let Some(kind) = Kind::of(&stored) else { return Ok(()) };
+        let key = PartitionKey::of_entry(&stored, &found.values)?;
+        if kind == Kind::Batch {
+            // Each purge begins with the staged writes of its partition.
+            self.found.entry(key).or_default();
             return Ok(());
         }
-        // Another node may hold a concurrent definition that wins against the known one.
-        self.read_schema(Copies::All).await?;
-        let catalog = self.catalog()?;
-        keys.retain(|id, _| !catalog.tables.contains_key(id) && catalog.schema.has_seen(*id));
-        let remove = |key| replica.update(key, Copies::All, |_| Ok(None));
-        join_all(keys.into_values().flatten().map(remove)).await.into_iter().collect()
-    }
 
-    fn is_fully_available(&self, store: StoreId) -> bool {
-        self.available_replicas(store) == self.ring.replicas(store)
-    }
-}
-
-async fn purge(replica: &Replica, key: Bytes, cutoff: u64) -> Outcome<()> {
-    let everywhere = replica.get(key.clone(), Copies::All).await?;
-    let garbage = Partition::from_siblings(&everywhere)?.into_garbage(cutoff);
-    replica.get(key.clone(), Copies::All).await?;
-    let replacing = replica.update(key, Copies::All, move |siblings| {
-        let mut partition = Partition::from_siblings(siblings)?;
-        partition.purge(&garbage);
-        Ok((!partition.is_empty()).then(|| partition.to_bytes()))
-    });
-    replacing.await
-}
-
-fn next_chunk(store: &Store, after: Option<Bytes>) -> Vec<Stored> {
-    let mut chunk = Vec::new();
-    let mut bytes = 0;
-    for (key, found) in store.iter(after.as_deref()).take(CHUNK_KEYS_MAX) {
-        bytes += found.values.iter().map(Bytes::len).sum::<usize>();
-        chunk.push(Stored { key, siblings: found.values });
-        if bytes > CHUNK_BYTES {
-            break;
+        let mut cells = key.decode(&found.values)?;
+        if key.prefix != self.prefix {
+            self.prefix = key.prefix.clone();
+            self.deletions = Partition::default();
         }
+        if kind == Kind::Deletion {
+            self.deletions.merge(cells.clone());
+        }
+
+        let shadow = self.deletions.shadow_on(&cells);
+        cells.merge(shadow.clone());
+        let garbage = cells.into_garbage(self.cutoff);
+        if !garbage.is_empty() {
+            self.found.entry(key).or_default().push(Dead { stored, shadow, garbage });
+        }
+        Ok(())
     }
-    chunk
 }
 
-const CHUNK_KEYS_MAX: usize = 256;
-const CHUNK_BYTES: usize = 256 << 10;
 const PAUSE_MAX: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! The value of one column in one row.
+//! The value of one column in one row, or one element of a collection.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Cell {
     /// [`Self::ROW_MARKER`], or a result of [`Self::column_at`].
     pub(crate) column: u64,
+    /// Names an element of a collection, or a shard of a counter. A tombstone without a path
+    /// deletes these too.
+    pub(crate) path: Bytes,
     pub(crate) timestamp: i64,
     /// `None` in a tombstone.
     pub(crate) value: Option<Bytes>,
@@ -23,8 +26,16 @@ impl Cell {
         index as u64 + 1
     }
 
-    pub(super) fn supersedes(&self, other: &Self) -> bool {
-        self.rank() > other.rank()
+    pub(super) const fn name(&self) -> (u64, &Bytes) {
+        (self.column, &self.path)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        OVERHEAD_BYTES + self.path.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+
+    pub(super) fn deletes_column(&self) -> bool {
+        self.path.is_empty() && self.value.is_none()
     }
 
     pub(super) fn is_live(&self, now: u64) -> bool {
@@ -41,3 +52,30 @@ impl Cell {
         (self.timestamp, self.value.is_none(), &self.value, self.ends_at)
     }
 }
+
+/// Sorts the cells of a row, and drops those that others replace or delete.
+pub(super) fn reconcile(cells: &mut Vec<Cell>) {
+    cells.sort_by(|left, right| {
+        left.name().cmp(&right.name()).then_with(|| right.rank().cmp(&left.rank()))
+    });
+    cells.dedup_by(|loser, winner| loser.name() == winner.name());
+
+    // The tombstone of a column precedes its elements.
+    let mut deleted = None;
+    cells.retain(|cell| {
+        if cell.deletes_column() {
+            deleted = Some((cell.column, cell.timestamp));
+            return true;
+        }
+        deleted
+            .is_none_or(|(column, timestamp)| cell.column != column || cell.timestamp > timestamp)
+    });
+}
+
+pub(super) fn of_column(cells: &[Cell], column: u64) -> &[Cell] {
+    let start = cells.partition_point(|cell| cell.column < column);
+    let end = cells.partition_point(|cell| cell.column <= column);
+    &cells[start..end]
+}
+
+const OVERHEAD_BYTES: usize = 24;

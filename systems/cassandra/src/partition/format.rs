@@ -5,20 +5,34 @@
 //! deletion    bytes start | bytes end | i64 timestamp | made_at
 //! row         bytes key | count | cell ..
 //! cell        column | i64 timestamp | u8 flags | bytes value, with flag 1 | ends_at, with flag 2
+//!             | bytes path, with flag 4
 //! ```
 //!
 //! Timestamps are big-endian. Other numbers, and the lengths before bytes, are varints.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire, varint};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::{Cell, Deletion, Partition};
+use super::{Cell, Deletion, Partition, cell};
 
 impl Partition {
     pub(crate) fn to_bytes(&self) -> Bytes {
         let mut out = BytesMut::new();
         self.encode(&mut out);
         out.freeze()
+    }
+}
+
+impl Serialize for Partition {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.to_bytes())
+    }
+}
+
+impl<'de> Deserialize<'de> for Partition {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::decode(&mut Bytes::deserialize(deserializer)?).map_err(de::Error::custom)
     }
 }
 
@@ -72,9 +86,10 @@ fn decode_cells(input: &mut Bytes, deletion: Option<Deletion>) -> Result<Vec<Cel
     for _ in 0..count {
         cells.push(Cell::decode(input)?);
     }
-    let is_sorted = cells.is_sorted_by(|left, right| left.column < right.column);
+    let is_sorted = cells.is_sorted_by(|left, right| left.name() < right.name());
+    cell::reconcile(&mut cells);
     let is_covered = deletion.is_some_and(|it| cells.iter().any(|cell| it.covers(cell)));
-    if cells.is_empty() || !is_sorted || is_covered {
+    if cells.is_empty() || !is_sorted || is_covered || cells.len() < count {
         return Err(DecodeError::Mismatch { field: "row" });
     }
     Ok(cells)
@@ -86,12 +101,17 @@ impl Wire for Cell {
         out.put_i64(self.timestamp);
         let value_flag = if self.value.is_some() { HAS_VALUE } else { 0 };
         let end_flag = if self.ends_at.is_some() { HAS_END } else { 0 };
-        out.put_u8(value_flag | end_flag);
+        let path_flag = if self.path.is_empty() { 0 } else { HAS_PATH };
+        out.put_u8(value_flag | end_flag | path_flag);
+
         if let Some(value) = &self.value {
             value.encode(out);
         }
         if let Some(end) = self.ends_at {
             varint::put(end, out);
+        }
+        if !self.path.is_empty() {
+            self.path.encode(out);
         }
     }
 
@@ -101,11 +121,13 @@ impl Wire for Cell {
         let flags = input.try_get_u8()?;
         let value = if flags & HAS_VALUE == 0 { None } else { Some(Bytes::decode(input)?) };
         let ends_at = if flags & HAS_END == 0 { None } else { Some(varint::take("end", input)?) };
-        Ok(Self { column, timestamp, value, ends_at })
+        let path = if flags & HAS_PATH == 0 { Bytes::new() } else { Bytes::decode(input)? };
+        Ok(Self { column, path, timestamp, value, ends_at })
     }
 }
 
 const FORMAT: u8 = 1;
 const HAS_VALUE: u8 = 1;
 const HAS_END: u8 = 2;
+const HAS_PATH: u8 = 4;
 const CELL_BYTES_MIN: usize = 10;

@@ -1,105 +1,245 @@
-//! Group commit for hot partitions.
-//!
-//! Each write to the store copies its whole partition to the disk and to all replicas. So writes
-//! that arrive while an earlier one is under way are gathered, and share the next copy.
+//! Merges writes into the values of their rows, within the limits.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_core::{Instant, NodeId, RequestId};
 use quorate_replication::Copies;
-use tokio::sync::oneshot;
+use quorate_replication::leaderless::{Found, Store};
+use tokio::time::timeout;
 
-use super::Replica;
+use super::{Replica, require_complete, run_all};
 use crate::call::{Miss, Outcome};
-use crate::error::check_limit;
-use crate::partition::{PARTITION_BYTES_MAX, Partition};
+use crate::error::{check_limit, invalid};
+use crate::key::PartitionKey;
+use crate::mutation::Update;
+use crate::partition::{Extent, Part, Partition, VALUE_BYTES_MAX};
+use crate::value::sortable::end_of;
 
-/// A lane has an entry exactly while a task drains it.
-pub(super) type Queues = BTreeMap<Lane, Vec<Waiting>>;
-
-/// Each level has its own lane, so that a write at ONE never waits for another replica.
-#[derive(Clone, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) struct Lane {
-    key: Bytes,
-    copies: usize,
+/// The replicas that a write must reach, and those that it can.
+#[derive(Clone, Copy)]
+pub(crate) struct Spread {
+    /// This node.
+    pub(crate) from: NodeId,
+    pub(crate) copies: Copies,
+    /// The greater of `copies` and a quorum.
+    pub(crate) at_least_quorum: Copies,
+    pub(crate) has_quorum: bool,
+    pub(crate) has_all: bool,
 }
 
-pub(super) struct Waiting {
-    cells: Bytes,
-    caller: oneshot::Sender<Outcome<()>>,
+/// A new value for a key. It must be written in the step in which it was made.
+pub(super) struct Change {
+    key: Bytes,
+    own: Found,
+    value: Option<Bytes>,
 }
 
 impl Replica {
-    pub(super) async fn write(
-        self: &Arc<Self>,
+    /// Writes `update` atomically, if it fits.
+    pub(crate) async fn write(self: &Arc<Self>, update: Update, spread: Spread) -> Outcome<()> {
+        self.write_within(update, spread, Some(self.max_bytes)).await
+    }
+
+    /// Writes `update` atomically, also above the limits.
+    pub(crate) async fn commit(self: &Arc<Self>, update: Update, spread: Spread) -> Outcome<()> {
+        self.write_within(update, spread, None).await
+    }
+
+    /// Checks that `update` fits into its rows and into the store.
+    pub(crate) async fn admit(&self, update: Update) -> Outcome<()> {
+        let max_bytes = self.max_bytes;
+        let has_values = update.cells.has_values();
+        let parts = update.cells.into_parts();
+        let checking = self.inspect(move |store| {
+            require_complete(store)?;
+            let mut growth = 0;
+            for part in &parts {
+                growth +=
+                    Change::merging(store, &update.key, part)?.check_row(&update.key, part)?;
+            }
+            check_room(store, growth, max_bytes, has_values)
+        });
+        checking.await?
+    }
+
+    /// Writes each part of `update` on its own, also above the limits.
+    pub(crate) async fn write_parts(&self, update: Update, copies: Copies) -> Outcome<()> {
+        let parts = update.cells.into_parts().into_iter();
+        run_all(parts.map(|part| self.write_part(update.key.clone(), part, copies, None))).await
+    }
+
+    /// Sets a key that belongs to no partition.
+    pub(crate) async fn set(
+        &self,
         key: Bytes,
-        cells: Bytes,
-        copies: usize,
+        value: Option<Bytes>,
+        copies: Copies,
     ) -> Outcome<()> {
-        let (caller, outcome) = oneshot::channel();
-        let waiting = Waiting { cells, caller };
-        match self.queues.lock().entry(Lane { key, copies }) {
-            Entry::Occupied(queue) => queue.into_mut().push(waiting),
-            Entry::Vacant(place) => {
-                tokio::spawn(Arc::clone(self).drain(place.key().clone()));
-                place.insert(vec![waiting]);
+        let max_bytes = self.max_bytes;
+        let setting = self.request(move |store, now| {
+            let change = Change { key: key.clone(), own: store.peek(&key), value: value.clone() };
+            // The entry may hold deletions, so it may use their reserve.
+            check_room(store, change.growth(), max_bytes, false)?;
+            change.write(store, now, copies)
+        });
+        setting.await.map(drop)
+    }
+
+    async fn write_within(
+        self: &Arc<Self>,
+        update: Update,
+        spread: Spread,
+        max_bytes: Option<u64>,
+    ) -> Outcome<()> {
+        let parts = update.cells.clone().into_parts();
+        let deletes_range = parts.iter().any(|part| matches!(part.extent, Extent::Range(_)));
+        match <[Part; 1]>::try_from(parts) {
+            Ok([part]) => {
+                self.write_part(update.key.clone(), part, spread.copies, max_bytes).await?;
+            }
+            Err(parts) if parts.is_empty() => return Ok(()),
+            Err(_) => {
+                if max_bytes.is_some() {
+                    self.admit(update.clone()).await?;
+                }
+                let slot = self.stage(&update, spread).await?;
+                self.follow_up(Arc::clone(self).finish_staged(update.key.clone(), slot, spread))
+                    .await;
             }
         }
-        outcome.await.unwrap_or(Err(Miss::TimedOut { answered: 0 }))
-    }
 
-    async fn drain(self: Arc<Self>, lane: Lane) {
-        while let Some(group) = self.next_group(&lane) {
-            self.commit(&lane, group).await;
+        // Deleted rows usually wait for the sweep, so that a deletion costs only its own size.
+        if deletes_range && self.is_half_full().await {
+            let replica = Arc::clone(self);
+            self.follow_up(async move {
+                let copies = if spread.has_all { Copies::All } else { spread.at_least_quorum };
+                replica.scan_all(update.key.head(), copies).await?;
+                replica.push_down(&update.key, &update.cells, copies).await
+            })
+            .await;
         }
+        Ok(())
     }
 
-    fn next_group(&self, lane: &Lane) -> Option<Vec<Waiting>> {
-        let mut queues = self.queues.lock();
-        let mut group = queues.remove(lane)?;
-        // Load shedding: these callers have timed out.
-        group.retain(|waiting| !waiting.caller.is_closed());
-        if group.is_empty() {
-            return None;
-        }
-        queues.insert(lane.clone(), Vec::new());
-        Some(group)
+    async fn write_part(
+        &self,
+        key: PartitionKey,
+        part: Part,
+        copies: Copies,
+        max_bytes: Option<u64>,
+    ) -> Outcome<()> {
+        let writing = self.request(move |store, now| {
+            let change = Change::merging(store, &key, &part)?;
+            if let Some(max_bytes) = max_bytes {
+                let growth = change.check_row(&key, &part)?;
+                check_room(store, growth, max_bytes, part.cells.has_values())?;
+            }
+            change.write(store, now, copies)
+        });
+        writing.await.map(drop)
     }
 
-    async fn commit(&self, lane: &Lane, group: Vec<Waiting>) {
-        let outcome = self.apply(lane, &group).await;
-        // A write that does not fit must not fail the others, which may even make room.
-        let must_split = matches!(outcome, Err(Miss::Refused(_))) && group.len() > 1;
-        for waiting in group {
-            let outcome = if must_split && !waiting.caller.is_closed() {
-                self.apply(lane, std::slice::from_ref(&waiting)).await
-            } else {
-                outcome.clone()
-            };
-            _ = waiting.caller.send(outcome);
-        }
+    /// Runs `work` after a successful write. If it fails, the sweep does it later.
+    ///
+    /// Backpressure: the writer waits for it, but only briefly, since it may need a slow replica.
+    async fn follow_up(&self, work: impl Future<Output = Outcome<()>> + Send + 'static) {
+        _ = timeout(self.timeout / 8, tokio::spawn(work)).await;
     }
 
-    async fn apply(&self, lane: &Lane, group: &[Waiting]) -> Outcome<()> {
-        let writes: Vec<Bytes> = group.iter().map(|waiting| waiting.cells.clone()).collect();
-        self.update(lane.key.clone(), Copies::Number(lane.copies), move |siblings| {
-            merge(siblings, &writes).map(Some)
-        })
-        .await
+    async fn is_half_full(&self) -> bool {
+        self.measure().await.is_ok_and(|(status, _)| status.bytes > self.max_bytes / 2)
     }
 }
 
-fn merge(siblings: &[Bytes], writes: &[Bytes]) -> Outcome<Bytes> {
-    let mut partition = Partition::from_siblings(siblings)?;
-    let cells = Partition::from_siblings(writes)?;
-    let has_values = cells.has_values();
-    partition.merge(cells);
-    let value = partition.to_bytes();
-    // Concurrent writes can take a partition above its limit. Deletions must still work then.
-    if has_values {
-        check_limit("bytes in a partition", value.len(), PARTITION_BYTES_MAX)?;
+impl Change {
+    /// Applies `edit` to the merge of the siblings that this replica has under `stored`.
+    pub(super) fn new(
+        store: &Store,
+        key: &PartitionKey,
+        stored: Bytes,
+        edit: impl FnOnce(&mut Partition),
+    ) -> Outcome<Self> {
+        let own = store.peek(&stored);
+        let mut cells = key.decode(&own.values)?;
+        edit(&mut cells);
+        Ok(Self { key: stored, own, value: key.encode(&cells) })
     }
-    Ok(value)
+
+    pub(super) fn merging(store: &Store, key: &PartitionKey, part: &Part) -> Outcome<Self> {
+        Self::new(store, key, locate(store, key, part), |cells| cells.merge(part.cells.clone()))
+    }
+
+    /// `Store::put` would also replace values that only other replicas hold, and lose their cells.
+    pub(super) fn write(
+        self,
+        store: &mut Store,
+        now: Instant,
+        copies: Copies,
+    ) -> Outcome<RequestId> {
+        // A repeated write needs no new version, but still its copies.
+        let request = if self.own.values == self.value.as_slice() {
+            store.get(now, self.key, copies)
+        } else {
+            store.replace(now, self.key, self.value, self.own.seen, copies)
+        };
+        request.map_err(Miss::from)
+    }
+
+    pub(super) fn growth(&self) -> u64 {
+        let Some(value) = &self.value else { return 0 };
+        if self.own.values.is_empty() {
+            return (KEY_OVERHEAD_BYTES + self.key.len() + value.len()) as u64;
+        }
+        value.len().saturating_sub(self.own.values.iter().map(Bytes::len).sum()) as u64
+    }
+
+    /// Returns the growth, unless the row gets too large.
+    fn check_row(&self, key: &PartitionKey, part: &Part) -> Outcome<u64> {
+        // Concurrent writes can take a row above its limit. Deletions must still work then.
+        if part.cells.has_values() {
+            let bytes = self.value.as_ref().map_or(0, Bytes::len);
+            check_limit(
+                "bytes in a row",
+                bytes.saturating_sub(key.bytes_in_value()),
+                VALUE_BYTES_MAX,
+            )?;
+        }
+        Ok(self.growth())
+    }
 }
+
+/// Returns the key of the store for `part`.
+pub(super) fn locate(store: &Store, key: &PartitionKey, part: &Part) -> Bytes {
+    let range = match &part.extent {
+        Extent::Row(row) => return key.row(row),
+        Extent::Range(range) => range,
+    };
+
+    // Queues delete ever longer ranges from one end. In a shared value, each replaces the last.
+    let shared = key.deletion(if range.end == end_of(&[]) { &range.end } else { &range.start });
+    if store.peek(&shared).values.iter().map(Bytes::len).sum::<usize>() < SHARED_BYTES_MAX {
+        return shared;
+    }
+    key.deletion(&[&range.start[..], &range.end].concat())
+}
+
+/// Deletions may fill the store to twice its limit, because they need room before they make any.
+pub(super) fn check_room(
+    store: &Store,
+    growth: u64,
+    max_bytes: u64,
+    has_values: bool,
+) -> Outcome<()> {
+    let bytes = store.status().bytes + growth;
+    if growth == 0 || bytes <= if has_values { max_bytes } else { 2 * max_bytes } {
+        return Ok(());
+    }
+    let sizes = format!("{bytes}, and the limit is {max_bytes}");
+    let remedy = "delete rows, truncate a table, add a node, or raise --max-store-mib";
+    Err(invalid(format!("too many bytes in a store: {sizes}; {remedy}")).into())
+}
+
+/// As in `Status::bytes`.
+const KEY_OVERHEAD_BYTES: usize = 250;
+const SHARED_BYTES_MAX: usize = 1024;

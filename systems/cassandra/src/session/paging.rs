@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::call::Answer;
 use crate::error::Result;
+use crate::operation::Answer;
 use crate::packed::pack;
 use crate::partition::Row;
 use crate::plan::{Position, Select};
@@ -37,12 +37,14 @@ impl<'a> Page<'a> {
             return Ok(ControlFlow::Continue(()));
         }
         for row in rows {
-            if self.is_full() {
+            let values = self.select.project(routing_key, &row, self.now);
+            let values = values.ok_or_else(Answer::unexpected)?;
+            if self.ends_before(&values) {
                 self.rows.paging_state = self.last.as_ref().map(pack);
                 return Ok(ControlFlow::Break(()));
             }
-            let values = self.select.project(routing_key, &row, self.now);
-            self.rows.push(values.ok_or_else(Answer::unexpected)?)?;
+
+            self.rows.push(values)?;
             self.remaining -= 1;
             if self.remaining == 0 {
                 return Ok(ControlFlow::Break(()));
@@ -73,10 +75,12 @@ impl<'a> Page<'a> {
         }
     }
 
-    fn is_full(&self) -> bool {
-        self.size.is_some_and(|size| self.rows.count() >= size || self.rows.bytes() >= PAGE_BYTES)
+    /// A page has the requested number of rows, unless they exceed the limit of a result.
+    fn ends_before(&self, values: &[Option<Bytes>]) -> bool {
+        let Some(size) = self.size else { return false };
+        let lengths = values.len() * size_of::<i32>();
+        let bytes = lengths + values.iter().flatten().map(Bytes::len).sum::<usize>();
+        let overflows = self.rows.count() > 0 && self.rows.bytes() + bytes > Rows::BYTES_MAX;
+        self.rows.count() >= size || overflows
     }
 }
-
-/// A page ends with the row that reaches this size.
-const PAGE_BYTES: usize = 1 << 20;

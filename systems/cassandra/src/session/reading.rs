@@ -6,19 +6,19 @@ use std::ops::{ControlFlow, Range};
 use bytes::Bytes;
 use futures::future::join_all;
 use quorate_partitioning::CassandraMurmur3;
+use tokio::sync::SemaphorePermit;
 
 use super::paging::Page;
-use super::scan::Scan;
-use crate::call::{Answer, Operation};
 use crate::clock::wall_seconds;
-use crate::error::{Result, unsupported};
+use crate::error::{Result, invalid, unsupported};
+use crate::key::{PartitionKey, token_span};
 use crate::level::Level;
 use crate::node::Node;
-use crate::partition::{Partition, Row, Slice};
+use crate::operation::{Answer, Portion, Slice, Task};
+use crate::partition::{Partition, is_within};
 use crate::plan::{Position, Select, foreign_state};
 use crate::protocol::{Parameters, Rows};
 use crate::value::Value;
-use crate::value::sortable::end_of;
 
 pub(super) struct Reading<'a> {
     node: &'a Node,
@@ -31,6 +31,8 @@ pub(super) struct Reading<'a> {
     resumed: Option<Position>,
     now: u64,
     page: Page<'a>,
+    /// Held by reads that may gather a large result.
+    permit: Option<SemaphorePermit<'a>>,
 }
 
 impl<'a> Reading<'a> {
@@ -69,25 +71,24 @@ impl<'a> Reading<'a> {
             resumed,
             now,
             page,
+            permit: None,
         })
     }
 
     pub(super) async fn of_stores(mut self) -> Result<Rows> {
-        let _place = match self.partitions.as_deref() {
-            Some([_]) => None,
-            _ => self.node.scans.acquire().await.ok(),
-        };
-        if let Some(keys) = self.partitions.take() {
-            _ = self.read_each(&keys).await?;
-            return self.page.finish();
-        }
-        let first = self.resumed.as_ref().map(|position| position.routing_key.clone());
-        let mut scan = Scan::new(self.node, &self.select.table, self.level, first);
-        while let Some(mut keys) = scan.next_keys().await? {
-            keys.retain(|key| self.has_token_of(key));
-            if self.read_each(&keys).await?.is_break() {
-                break;
+        if !matches!(self.partitions.as_deref(), Some([] | [_])) {
+            if self.level.is_serial() {
+                return Err(invalid("a SERIAL read must name one partition"));
             }
+            self.enter_bulkhead().await;
+        }
+
+        if let Some(keys) = self.partitions.take() {
+            self.read_each(keys).await?;
+        } else {
+            let slice = self.slice_of_table();
+            let first = self.read(None, slice.clone()).await?;
+            _ = self.drain(None, slice, first).await?;
         }
         self.page.finish()
     }
@@ -100,33 +101,77 @@ impl<'a> Reading<'a> {
             let Some(partition) = table.get(&key).filter(|_| self.has_token_of(&key)) else {
                 continue;
             };
-            if self.page.add(&key, partition.read(&self.slice(&key)))?.is_break() {
+
+            let stored = self.key(key.clone());
+            let slice = self.slice(&stored);
+            let mut rows: Vec<_> = partition.clone().into_rows(self.now).collect();
+            rows.retain(|row| is_within(&slice.spans, &stored.row(&row.key)));
+            if slice.is_reversed {
+                rows.reverse();
+            }
+            if self.page.add(&key, rows)?.is_break() {
                 break;
             }
         }
         self.page.finish()
     }
 
-    async fn read_each(&mut self, keys: &[Bytes]) -> Result<ControlFlow<()>> {
+    async fn read_each(&mut self, mut routing_keys: Vec<Bytes>) -> Result<()> {
+        routing_keys.retain(|key| self.has_token_of(key));
+        let keys: Vec<_> = routing_keys.into_iter().map(|key| self.key(key)).collect();
         for chunk in keys.chunks(CONCURRENT_MAX) {
-            let partitions = join_all(chunk.iter().map(|key| self.read(key))).await;
-            for (key, rows) in chunk.iter().zip(partitions) {
-                if self.page.add(key, rows?)?.is_break() {
-                    return Ok(ControlFlow::Break(()));
+            let firsts = join_all(chunk.iter().map(|key| self.read(Some(key), self.slice(key))));
+            for (key, first) in chunk.iter().zip(firsts.await) {
+                if self.drain(Some(key), self.slice(key), first?).await?.is_break() {
+                    return Ok(());
                 }
             }
         }
-        Ok(ControlFlow::Continue(()))
+        Ok(())
     }
 
-    async fn read(&self, routing_key: &Bytes) -> Result<Vec<Row>> {
-        let table = &self.select.table;
-        let store = self.node.ring.store_of(routing_key, table.factor);
-        let route = self.node.route(store, table.factor, self.level)?;
-        let key = table.id.store_key(routing_key);
-        let read = Operation::Read { key, slice: self.slice(routing_key), copies: route.copies };
-        match self.node.gather(&route, read, 1).await?.pop() {
-            Some(Answer::Rows(rows)) => Ok(rows),
+    /// Adds `portion` and the rest of its slice to the page. Breaks when the page is complete.
+    async fn drain(
+        &mut self,
+        key: Option<&PartitionKey>,
+        mut slice: Slice,
+        mut portion: Portion,
+    ) -> Result<ControlFlow<()>> {
+        loop {
+            for (routing_key, rows) in portion.partitions {
+                if self.page.add(&routing_key, rows)?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+            slice.advance(portion.reached.as_ref());
+            if slice.spans.is_empty() {
+                return Ok(ControlFlow::Continue(()));
+            }
+
+            self.enter_bulkhead().await;
+            portion = self.read(key, slice.clone()).await?;
+        }
+    }
+
+    async fn enter_bulkhead(&mut self) {
+        if self.permit.is_none() {
+            self.permit = self.node.scans.acquire().await.ok();
+        }
+    }
+
+    /// `key` is `None` in a scan of the table.
+    async fn read(&self, key: Option<&PartitionKey>, mut slice: Slice) -> Result<Portion> {
+        let Some(first) = slice.spans.first() else { return Ok(Portion::default()) };
+        let factor = Some(self.select.table.factor);
+        let route = self.node.route(first.start.clone(), factor, self.level)?;
+
+        slice.max_rows = self.page.wanted_rows();
+        let task = match key {
+            Some(key) if self.level.is_serial() => Task::SerialRead { key: key.clone(), slice },
+            _ => Task::Read(slice),
+        };
+        match self.node.send(&route, task).await? {
+            Answer::Rows(portion) => Ok(portion),
             _ => Err(Answer::unexpected()),
         }
     }
@@ -135,23 +180,29 @@ impl<'a> Reading<'a> {
         self.tokens.contains(&CassandraMurmur3::token(routing_key).into())
     }
 
-    fn slice(&self, routing_key: &Bytes) -> Slice {
-        let is_reversed = self.select.is_reversed;
-        let mut ranges = self.ranges.clone();
-        if let Some(last) = self.resumed.as_ref().filter(|it| it.routing_key == routing_key) {
-            let next = end_of(&last.row_key);
-            for range in &mut ranges {
-                if is_reversed {
-                    range.end = range.end.clone().min(last.row_key.clone());
-                } else {
-                    range.start = range.start.clone().max(next.clone());
-                }
-            }
-            ranges.retain(|range| !range.is_empty());
+    fn key(&self, routing_key: Bytes) -> PartitionKey {
+        PartitionKey::new(self.select.table.id, routing_key)
+    }
+
+    fn slice(&self, key: &PartitionKey) -> Slice {
+        let mut slice = Slice::new(key, &self.ranges, self.select.is_reversed, self.now);
+        if let Some(last) = self.resumed.as_ref().filter(|it| it.routing_key == key.routing_key) {
+            slice.advance(Some(&slice.bound_after(key, &last.row_key)));
         }
-        Slice { ranges, is_reversed, max_rows: self.page.wanted_rows(), now: self.now }
+        slice
+    }
+
+    fn slice_of_table(&self) -> Slice {
+        let mut spans = vec![token_span(self.select.table.id, &self.tokens)];
+        spans.retain(|span| !span.is_empty());
+        let mut slice = Slice { spans, is_reversed: false, max_rows: usize::MAX, now: self.now };
+        if let Some(last) = &self.resumed {
+            let key = self.key(last.routing_key.clone());
+            slice.advance(Some(&slice.bound_after(&key, &last.row_key)));
+        }
+        slice
     }
 }
 
-/// Each read may return a whole partition.
+/// Each read may return a few MiB.
 const CONCURRENT_MAX: usize = 16;
