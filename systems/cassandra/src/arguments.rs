@@ -2,18 +2,59 @@
 
 use std::time::Duration;
 
-use clap::{Parser, value_parser};
+use clap::{Parser, Subcommand, value_parser};
+use quorate_core::NodeId;
+use quorate_systems::parse_id;
 
 /// A store for the clients of Cassandra. Without arguments: three nodes with temporary data.
 #[derive(Debug, Parser)]
 #[command(name = "mini-cassandra", version, mut_arg("join", |join| join.hide(true)))]
 #[command(mut_arg("listen", |listen| listen.help(LISTEN_HELP)))]
+#[command(args_conflicts_with_subcommands = true)]
 #[group(skip)]
 pub struct Arguments {
     #[command(flatten)]
     pub(crate) common: quorate_systems::Arguments,
     #[command(flatten)]
     pub(crate) options: Options,
+    /// Lets the schema and the ring change again after half of the nodes have lost their
+    /// directories. Stop all nodes, and run this once at one that has its data.
+    #[arg(long, requires = "data")]
+    pub(crate) recover: bool,
+    #[command(subcommand)]
+    pub(crate) tool: Option<Tool>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Tool {
+    /// Lists the nodes as Up or Down, and Normal, Joining or Leaving. Says what a move waits for.
+    Status(Host),
+    /// Moves the rows of a running node to the others. The node then ends.
+    Decommission {
+        #[arg(value_name = "ID", value_parser = parse_id)]
+        node: NodeId,
+        #[command(flatten)]
+        at: Host,
+    },
+    /// Removes a dead node for good, and restores its rows from the other replicas.
+    Removenode {
+        #[arg(value_name = "ID", value_parser = parse_id)]
+        node: NodeId,
+        /// Continues although the node has the last copy of some rows.
+        #[arg(long)]
+        accept_data_loss: bool,
+        #[command(flatten)]
+        at: Host,
+    },
+    /// Takes back a join or a decommission that has not finished.
+    Cancel(Host),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Host {
+    /// The --listen address of any node.
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9042")]
+    pub(crate) host: String,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -21,7 +62,18 @@ pub(crate) struct Options {
     /// Nodes and directories with another name are refused.
     #[arg(long, value_name = "NAME", default_value = "mini-cassandra")]
     pub(crate) cluster_name: String,
-    /// The port for forwarded requests, at this node's host in --peers. Default: a free one.
+    /// Joins the cluster of the nodes with these --listen addresses. --peers then needs only the
+    /// address of this node.
+    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', requires = "id")]
+    pub(crate) seed: Vec<String>,
+    /// Joins in place of this dead node, and takes over its tokens.
+    #[arg(long, value_name = "ID", value_parser = parse_id, requires = "seed")]
+    pub(crate) replace: Option<NodeId>,
+    /// Replaces a node although it has the last copy of some rows.
+    #[arg(long, requires = "replace")]
+    pub(crate) accept_data_loss: bool,
+    /// The port for the rows that nodes exchange, at this node's host in --peers. Default: a free
+    /// one.
     #[arg(long, value_name = "PORT", requires = "id")]
     pub(crate) forward_port: Option<u16>,
     /// The time in which the replicas of a partition must answer. Raise it at all nodes for slow
@@ -29,15 +81,15 @@ pub(crate) struct Options {
     #[arg(long = "request-timeout-ms", value_name = "MS", default_value = "2000")]
     #[arg(value_parser = parse_millis)]
     pub(crate) request_timeout: Duration,
-    /// The time between two probes of gossip. It should be above two round trips.
+    /// The time between two heartbeats. It should be above two round trips.
     #[arg(long = "gossip-interval-ms", value_name = "MS", default_value = "250")]
     #[arg(value_parser = parse_millis)]
     pub(crate) gossip_interval: Duration,
-    /// The pause between searches for tombstones, expired cells and rows of dropped tables.
+    /// The pause between searches for tombstones and expired cells.
     #[arg(long = "sweep-interval-ms", value_name = "MS", default_value = "60000")]
     #[arg(value_parser = parse_millis)]
     pub(crate) sweep_interval: Duration,
-    /// The size at which the store of one set of replicas refuses to grow.
+    /// The size at which the store of a node refuses to grow.
     #[arg(long, value_name = "MIB", default_value_t = 1024)]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     pub(crate) max_store_mib: u32,

@@ -1,29 +1,16 @@
-//! The requests that nodes send to each other, beside the messages of their stores.
+//! The requests that nodes send to each other, beside the messages of the store and of Raft.
 
-use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::partition::{Row, Slice};
-use crate::ring::StoreId;
-use crate::schema::{Change, Schema, TableId};
-
-/// The metadata of a node in gossip.
-#[derive(Clone, Deserialize, PartialEq, Serialize)]
-pub(crate) struct Card {
-    /// The address for clients.
-    pub(crate) address: SocketAddr,
-    pub(crate) forward_port: u16,
-    /// Random for each run, so that no call reaches a later user of that port.
-    pub(crate) run: u64,
-    /// The stores in which this node counts for no consistency level yet.
-    pub(crate) refilling: BTreeSet<StoreId>,
-    pub(crate) has_full_disk: bool,
-}
+use crate::metadata::{Addresses, Applicant, Metadata, Version};
+use crate::operation::{Answer, Operation};
+use crate::uuid::Uuid;
 
 #[derive(Deserialize, Serialize)]
 pub(crate) struct Envelope {
@@ -33,57 +20,64 @@ pub(crate) struct Envelope {
 
 #[derive(Clone, Deserialize, Serialize)]
 pub(crate) enum Call {
-    Store(StoreId, Operation),
-    /// Makes the node read its copy of the schema again, and return the schema.
-    Schema,
-    Change(Change),
-    /// Succeeds if gossip has brought this card of the caller.
-    Knows(Card),
+    /// Returns an [`Answer`].
+    Store(Operation),
+    /// Returns the [`Card`] of the callee.
+    Heartbeat(Box<Card>),
+    /// Returns the [`Metadata`] of the callee.
+    Fetch,
+    /// Passes on a version that Raft has committed, and returns the [`Card`] of the callee.
+    Adopt(Arc<Metadata>),
+    /// Returns the [`Founder`].
+    Found,
+    /// Returns nothing.
+    Join(Box<Applicant>),
 }
 
-/// Each operation is idempotent, because cells have their timestamps already.
+/// The entry of a node in gossip.
+#[derive(Clone, Copy, Deserialize, PartialEq, Serialize)]
+pub(crate) struct Contact {
+    pub(crate) forward_port: u16,
+    /// Random for each run, so that no call reaches a later user of that port.
+    pub(crate) run: u64,
+}
+
+/// The state of a node, which each of its heartbeats carries.
+#[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
+pub(crate) struct Card {
+    pub(crate) run: u64,
+    /// Rises with each change, because heartbeats may overtake each other.
+    pub(crate) sequence: u64,
+    pub(crate) version: Option<Version>,
+    pub(crate) schema_version: Option<Uuid>,
+    pub(crate) live_peers: BTreeSet<NodeId>,
+    /// Whether the store counts for consistency levels.
+    pub(crate) is_complete: bool,
+    pub(crate) has_full_disk: bool,
+    /// The digest of the runs of all nodes, into which this node has imported its rows of 0.1.1.
+    pub(crate) imported_into: Option<Uuid>,
+}
+
+/// The contribution of one node to the first metadata.
 #[derive(Clone, Deserialize, Serialize)]
-pub(crate) enum Operation {
-    Write {
-        key: Bytes,
-        cells: Bytes,
-        copies: usize,
-    },
-    Read {
-        key: Bytes,
-        slice: Slice,
-        copies: usize,
-    },
-    /// Lists the keys of one replica, in the order of the store.
-    List {
-        table: TableId,
-        after: Option<Bytes>,
-    },
+pub(crate) struct Founder {
+    pub(crate) addresses: Addresses,
+    /// The values of the schema of 0.1.1.
+    pub(crate) schemas: Vec<Bytes>,
+    /// The stores of 0.1.1, each with the epochs that it knows of its replicas.
+    pub(crate) stores: BTreeMap<String, BTreeMap<NodeId, u64>>,
+    pub(crate) accepts_loss: bool,
 }
 
 pub(crate) type Outcome<T = Answer> = Result<T, Miss>;
-
-#[derive(Deserialize, Serialize)]
-pub(crate) enum Answer {
-    Done,
-    Rows(Vec<Row>),
-    Keys(Listing),
-    Schema(Schema),
-    Changed { schema: Schema, had_effect: bool },
-}
-
-#[derive(Default, Deserialize, Serialize)]
-pub(crate) struct Listing {
-    pub(crate) keys: Vec<Bytes>,
-    /// The last key that was examined, of any table. `None` at the end of the store.
-    pub(crate) reached: Option<Bytes>,
-}
 
 /// The reason why a call has no answer. Only `TimedOut` may have written something.
 #[derive(Clone, Deserialize, Serialize)]
 pub(crate) enum Miss {
     /// The node is unreachable, or its replica is refilling.
     Absent,
+    /// The node is no replica of the key in its own layout.
+    Moved,
     /// The replica has too much work.
     Busy,
     DiskFull,
@@ -92,12 +86,6 @@ pub(crate) enum Miss {
     TimedOut {
         answered: usize,
     },
-}
-
-impl Answer {
-    pub(crate) fn unexpected() -> Error {
-        Error::Server("a node has sent an answer of the wrong form".to_owned())
-    }
 }
 
 impl From<Error> for Miss {

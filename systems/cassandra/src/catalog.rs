@@ -8,7 +8,9 @@ use std::sync::Arc;
 use crate::cql::Name;
 use crate::error::{Result, invalid};
 use crate::packed::pack;
-use crate::schema::{Notice, Replication, Schema, Table, TableId, unknown_keyspace, unknown_table};
+use crate::schema::{
+    Effect, Notice, Replication, Schema, Table, TableId, unknown_keyspace, unknown_table,
+};
 use crate::uuid::Uuid;
 
 pub(crate) use system::is_system;
@@ -31,7 +33,7 @@ impl Catalog {
         let mut keyspaces: BTreeMap<_, _> =
             schema.keyspaces().map(|(name, it)| (name.clone(), empty(it))).collect();
         let mut tables = BTreeMap::new();
-        for table in schema.tables().into_iter().chain(system::tables()).map(Arc::new) {
+        for table in schema.tables().chain(system::tables()).map(Arc::new) {
             let keyspace = keyspaces.entry(table.keyspace.clone());
             let keyspace = keyspace.or_insert_with(|| empty(Replication::Local));
             keyspace.tables.insert(table.name.clone(), Arc::clone(&table));
@@ -56,22 +58,33 @@ impl Catalog {
 
     /// Returns the events that take a driver from `old` to this version.
     pub(crate) fn changes_since(&self, old: &Self) -> Vec<Notice> {
-        let mut notices = old.missing_in(self, false);
+        let mut notices = old.differences(self, Effect::Dropped);
+        notices.retain(|notice| notice.effect == Effect::Dropped);
         // Tables are dropped before their keyspace.
         notices.reverse();
-        notices.extend(self.missing_in(old, true));
+        notices.extend(self.differences(old, Effect::Created));
         notices
     }
 
-    fn missing_in(&self, other: &Self, is_created: bool) -> Vec<Notice> {
+    /// Lists the objects that `other` defines differently, or lacks.
+    fn differences(&self, other: &Self, if_missing: Effect) -> Vec<Notice> {
         let mut notices = Vec::new();
         for (name, keyspace) in &self.keyspaces {
-            let notice = |table| Notice { is_created, keyspace: name.clone(), table };
-            if other.keyspaces.get(name).is_none_or(|it| it.replication != keyspace.replication) {
-                notices.push(notice(None));
+            let mut compare = |table: Option<&String>, is_equal: Option<bool>| {
+                let effect = match is_equal {
+                    Some(true) => return,
+                    Some(false) => Effect::Updated,
+                    None => if_missing,
+                };
+                notices.push(Notice { effect, keyspace: name.clone(), table: table.cloned() });
+            };
+
+            let theirs = other.keyspaces.get(name);
+            compare(None, theirs.map(|it| it.replication == keyspace.replication));
+            for (name, table) in &keyspace.tables {
+                let their_table = theirs.and_then(|it| it.tables.get(name));
+                compare(Some(name), their_table.map(|it| it.layout == table.layout));
             }
-            let missing = keyspace.tables.values().filter(|table| !other.has(table));
-            notices.extend(missing.map(|table| notice(Some(table.name.clone()))));
         }
         notices
     }

@@ -3,7 +3,9 @@
 //! | file | content | effect |
 //! |---|---|---|
 //! | `SIDE` | ids, such as `4,5` | the node exchanges nothing with nodes outside this list |
-//! | `SLOW` | bytes per second | its stores receive no more than that |
+//! | `SLOW` | bytes per second | its store receives no more than that |
+//!
+//! The sockets of Raft are not cut, but a node that sees no majority does not use Raft.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,20 +14,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use quorate_core::{Closed, NodeId, Transport};
 use quorate_systems::Failure;
 use quorate_transport::tcp::Tcp;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::node::Node;
 use crate::packed::pack;
 use crate::uuid::Uuid;
 
-/// The connections of all stores of a node.
+/// The connections of the store.
+#[derive(Clone)]
 pub(crate) struct Links {
     pub(crate) tcp: Tcp,
-    faults: RwLock<Faults>,
+    faults: Arc<RwLock<Faults>>,
+    next_frame_at: Arc<Mutex<Instant>>,
 }
 
 #[derive(Default, PartialEq)]
@@ -36,7 +40,7 @@ struct Faults {
 
 impl Links {
     pub(crate) fn new(tcp: Tcp) -> Self {
-        Self { tcp, faults: RwLock::default() }
+        Self { tcp, faults: Arc::default(), next_frame_at: Arc::new(Mutex::new(Instant::now())) }
     }
 
     pub(crate) fn is_cut(&self, peer: NodeId) -> bool {
@@ -54,11 +58,16 @@ impl Transport for Links {
 
     async fn recv(&self) -> Result<(NodeId, Bytes), Closed> {
         loop {
+            // The pause comes before the next frame, because the driver may drop this future.
+            let rate = || self.faults.read().bytes_per_second;
+            while rate().is_some() && Instant::now() < *self.next_frame_at.lock() {
+                sleep(Duration::from_millis(1)).await;
+            }
+
             let (from, frame) = self.tcp.recv().await?;
-            let rate = self.faults.read().bytes_per_second;
-            if let Some(rate) = rate {
-                // The multiplexer drops this future only at its own end.
-                sleep(Duration::from_secs(frame.len() as u64) / rate.max(1)).await;
+            if let Some(rate) = rate() {
+                let pause = Duration::from_secs(frame.len() as u64) / rate.max(1);
+                *self.next_frame_at.lock() = Instant::now() + pause;
             }
             if !self.is_cut(from) {
                 return Ok((from, frame));
@@ -73,12 +82,12 @@ pub(crate) async fn follow_files(node: Arc<Node>, directory: PathBuf) -> Result<
     loop {
         let side = read("SIDE").split(',').filter_map(id).collect();
         let faults = Faults { side, bytes_per_second: read("SLOW").trim().parse().ok() };
-        if faults != *node.links().faults.read() {
+        if faults != *node.links.faults.read() {
             // Gossip owns its socket. A key for each side makes it drop the other datagrams.
             let key = u128::from_be_bytes(Uuid::digest(&pack(&faults.side)).0);
             let keys = if faults.side.is_empty() { "plain".into() } else { format!("{key:064x}") };
             node.gossip.set_keyring(keys.parse()?)?;
-            *node.links().faults.write() = faults;
+            *node.links.faults.write() = faults;
             node.report("faults have changed");
         }
         sleep(POLL_INTERVAL).await;

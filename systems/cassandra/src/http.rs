@@ -11,6 +11,7 @@ use prometheus_client::registry::Registry;
 use quorate_replication::leaderless::{Condition, Stats, Status};
 use quorate_systems::Probes;
 
+use crate::directory::ROWS;
 use crate::error::Error;
 use crate::node::Node;
 
@@ -24,12 +25,6 @@ pub(crate) struct Counters {
     unavailable: u64,
     timeouts: u64,
     overloaded: u64,
-}
-
-struct Measured {
-    name: String,
-    status: Status,
-    stats: Stats,
 }
 
 impl Counters {
@@ -53,23 +48,22 @@ impl Probes for Probed {
     async fn readiness(&self) -> Result<String, String> {
         let Self(node) = self;
         node.check_readiness().await?;
-        if let Some(warning) = node.warning() {
-            return Ok(format!("ok, but {warning}"));
-        }
-        let down = node.ring.nodes().find(|id| !node.is_up(*id));
-        Ok(down.map_or_else(|| "ok".to_owned(), |id| format!("ok, but {id} is down")))
+
+        let metadata = node.metadata().map_err(|error| error.to_string())?;
+        let down = node.down_members(&metadata);
+        let mut remarks: Vec<_> = down.iter().map(|id| format!("{id} is down")).collect();
+        remarks.extend(node.warnings());
+        remarks.extend(node.describe_move(&metadata));
+        Ok(if remarks.is_empty() { "ok".into() } else { format!("ok, but {}", remarks.join("; ")) })
     }
 
     async fn metrics(&self) -> Result<String, String> {
         let Self(node) = self;
-        let mut stores = Vec::new();
-        for replica in node.replicas.values() {
-            let (status, stats) = replica.measure().await.map_err(|_| "a store is overloaded")?;
-            stores.push(Measured { name: replica.name.clone(), status, stats });
-        }
+        let (status, stats) =
+            node.replica.measure().await.map_err(|_| "the store is overloaded")?;
         let mut registry = Registry::with_prefix("cassandra");
         register_node(&mut registry, node);
-        register_stores(&mut registry, &stores);
+        register_store(&mut registry, &status, &stats);
         let mut text = String::new();
         encode(&mut text, &registry).map_err(|error| error.to_string())?;
         Ok(text)
@@ -81,7 +75,12 @@ fn register_node(registry: &mut Registry, node: &Node) {
         |name, help, value: usize| registry.register(name, help, ConstGauge::new(value as u64));
     gauge("nodes_up", "Nodes that are up, with this one", node.live_peers().len() + 1);
     gauge("disk_full", "Whether a log has no room", node.has_full_disk(node.id).into());
-    gauge("log_damaged", "Whether a log is corrupt or deleted", node.warning().is_some().into());
+    let is_damaged = !node.replica.log.checks.warnings().is_empty();
+    gauge("log_damaged", "Whether a log is corrupt or deleted", is_damaged.into());
+    gauge("moving", "Whether rows move to other replicas", node.layout().target().is_some().into());
+    gauge("schema_confirmed", "Whether a majority confirms the schema", node.is_confirmed().into());
+    let has_lost_writes = node.lost_writes.warning().is_some();
+    gauge("lost_writes", "Whether lost-writes.txt exists", has_lost_writes.into());
     gauge("buffered_bytes", "Requests and responses in memory", node.buffers.bytes());
 
     let counters = *node.counters.lock();
@@ -92,31 +91,27 @@ fn register_node(registry: &mut Registry, node: &Node) {
     counter("overloaded", "Requests that found no room", counters.overloaded);
 }
 
-fn register_stores(registry: &mut Registry, stores: &[Measured]) {
-    let label = |store: &Measured| [("store", store.name.clone())];
-    let mut gauge = |name, help, read: fn(&Status) -> u64| {
+fn register_store(registry: &mut Registry, status: &Status, stats: &Stats) {
+    let label = [("store", ROWS)];
+    let mut gauge = |name, help, value| {
         let family: Family<_, Gauge<u64, AtomicU64>> = Family::default();
-        for store in stores {
-            family.get_or_create(&label(store)).set(read(&store.status));
-        }
+        family.get_or_create(&label).set(value);
         registry.register(name, help, family);
     };
-    gauge("refilling", "Whether the store still copies from its peers", |it| {
-        u64::from(it.condition != Condition::Complete)
-    });
-    gauge("partitions", "Keys with a value", |it| it.keys as u64);
-    gauge("deleted_partitions", "Keys that await removal", |it| it.tombstones as u64);
-    gauge("store_bytes", "Estimated memory", |it| it.bytes);
-    gauge("hints", "Writes that peers have yet to confirm", |it| it.hints as u64);
+    let is_refilling = status.condition != Condition::Complete;
+    gauge("refilling", "Whether the store still copies from its peers", is_refilling.into());
+    gauge("partitions", "Keys with a value", status.keys as u64);
+    gauge("deleted_partitions", "Keys that await removal", status.tombstones as u64);
+    gauge("store_bytes", "Estimated memory", status.bytes);
+    gauge("hints", "Writes that peers have yet to confirm", status.hints as u64);
 
-    let mut counter = |name, help, read: fn(&Stats) -> u64| {
+    let mut counter = |name, help, value| {
         let family: Family<_, Counter> = Family::default();
-        for store in stores {
-            family.get_or_create(&label(store)).inc_by(read(&store.stats));
-        }
+        family.get_or_create(&label).inc_by(value);
         registry.register(name, help, family);
     };
-    counter("hints_sent", "Hinted handoffs", |it| it.hints_sent);
-    counter("read_repairs", "Answers that differed", |it| it.read_repairs);
-    counter("exchanged", "Keys from anti-entropy", |it| it.exchanged_keys);
+    counter("hints_sent", "Hinted handoffs", stats.hints_sent);
+    counter("read_repairs", "Answers that differed", stats.read_repairs);
+    counter("exchanged", "Keys from anti-entropy and moves", stats.exchanged_keys);
+    counter("streamed_bytes", "Bytes from anti-entropy and moves", stats.exchanged_bytes);
 }

@@ -1,5 +1,6 @@
 //! A store for the clients of Cassandra. The README describes it; this library is for its tests.
 
+mod admin;
 mod arguments;
 mod call;
 mod catalog;
@@ -8,22 +9,32 @@ mod clock;
 #[cfg(test)]
 mod conformance;
 mod connection;
+mod consensus;
 mod cql;
 mod demo;
+mod directory;
 mod error;
 mod faults;
+mod forward_port;
 mod http;
+mod key;
 mod level;
+mod metadata;
+mod mutation;
 mod node;
+mod operation;
+mod origin;
 mod packed;
 mod partition;
 mod plan;
 mod protocol;
+mod released;
 mod replica;
 mod ring;
 mod schema;
 mod session;
 mod start;
+mod tool;
 mod uuid;
 mod value;
 

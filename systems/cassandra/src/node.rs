@@ -1,16 +1,28 @@
 //! The state of one node, which its connections and background tasks share.
 
+mod administration;
+mod amending;
+mod batch_log;
+mod following;
+mod founding;
+mod import;
+mod joining;
+mod lost_writes;
+mod migration;
+mod moves;
 mod peers;
+mod performing;
 mod readiness;
 mod routing;
 mod running;
-mod schema_changes;
 mod sweep;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,22 +30,25 @@ use parking_lot::{Mutex, RwLock};
 use quorate_core::NodeId;
 use quorate_membership::Cluster;
 use quorate_systems::Buffers;
-use quorate_transport::Multiplexer;
 use quorate_transport::rpc::{Cause, RequestError};
+use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, broadcast, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use self::following::View;
+use self::lost_writes::LostWrites;
 use self::peers::Peer;
 use crate::arguments::Options;
-use crate::call::{Answer, Call, Card, Envelope, Miss, Outcome};
-use crate::catalog::Catalog;
-use crate::error::{Error, Result};
+use crate::call::{Call, Card, Envelope, Founder, Miss, Outcome};
+use crate::consensus::Consensus;
+use crate::directory::Identity;
 use crate::faults::Links;
+use crate::forward_port::Service;
 use crate::http::Counters;
+use crate::metadata::{Applicant, Version};
 use crate::packed::{pack, unpack};
 use crate::protocol::Event;
 use crate::replica::Replica;
-use crate::ring::{Ring, StoreId};
 use crate::session::Prepared;
 
 pub(crate) use routing::Route;
@@ -44,8 +59,8 @@ pub(crate) struct Node {
     /// The address for clients.
     pub(crate) address: SocketAddr,
     pub(crate) options: Options,
-    pub(crate) ring: Ring,
-    pub(crate) replicas: BTreeMap<StoreId, Arc<Replica>>,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) links: Links,
     pub(crate) gossip: Cluster,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) prepared: Mutex<Prepared>,
@@ -53,79 +68,92 @@ pub(crate) struct Node {
     pub(crate) counters: Mutex<Counters>,
     /// A bulkhead for reads of several partitions, each of which may gather a large result.
     pub(crate) scans: Semaphore,
-    network: Multiplexer<Links>,
+    pub(crate) lost_writes: LostWrites,
+    data: PathBuf,
+    identity: Identity,
+    own: Applicant,
+    consensus: Consensus,
+    dialer: Service,
     card: Mutex<Card>,
-    /// The other nodes that gossip lists as up.
     peers: RwLock<BTreeMap<NodeId, Peer>>,
-    /// The last known address for clients of each node, also of those that are down.
-    addresses: RwLock<BTreeMap<NodeId, SocketAddr>>,
-    /// `None` until a complete replica of the schema has been read.
-    catalog: RwLock<Option<Arc<Catalog>>>,
-    schema_turn: tokio::sync::Mutex<()>,
+    /// `None` until the cluster is founded, or an emptied node has reached it.
+    view: RwLock<Option<View>>,
+    /// The version on disk. Its lock orders the changes of `view`.
+    saved_version: tokio::sync::Mutex<Option<Version>>,
+    /// Until then, a majority vouches that `view` is current.
+    confirmed_until: Mutex<Instant>,
+    amending_turn: tokio::sync::Mutex<()>,
+    founder: OnceLock<Founder>,
+    /// The reason why the founding, the migration or the join has not finished.
+    obstacle: Mutex<Option<String>>,
     is_serving: watch::Sender<bool>,
 }
 
 impl Node {
-    pub(crate) fn catalog(&self) -> Result<Arc<Catalog>> {
-        let catalog = self.catalog.read().clone();
-        catalog.ok_or_else(|| Error::Starting("it has no schema yet".to_owned()))
-    }
-
-    pub(crate) fn links(&self) -> &Links {
-        self.network.transport()
-    }
-
     pub(crate) fn report(&self, line: impl Display) {
         quorate_systems::report(format_args!("{}: {line}", self.id));
     }
 
-    /// Runs `call` at a node, which may be this one.
+    /// Runs an operation of the store at a node, which may be this one.
     async fn call(&self, to: NodeId, call: Call, within: Duration) -> Outcome {
-        if to == self.id {
-            return timeout(within, self.answer(to, call)).await.unwrap_or(NO_ANSWER);
+        if let Call::Store(operation) = &call
+            && let Some(table) = operation.written_table()
+            && !self.is_confirmed()
+        {
+            Box::pin(self.note_unconfirmed_write(table)).await?;
         }
-        self.call_peer(to, call, within).await
+
+        match call {
+            Call::Store(operation) if to == self.id => {
+                timeout(within, self.perform(operation)).await.unwrap_or(Err(NO_ANSWER))
+            }
+            call => self.call_peer(to, call, within).await,
+        }
     }
 
-    async fn call_peer(&self, to: NodeId, call: Call, within: Duration) -> Outcome {
+    async fn call_peer<T: DeserializeOwned>(
+        &self,
+        to: NodeId,
+        call: Call,
+        within: Duration,
+    ) -> Outcome<T> {
         let client = self.peers.read().get(&to).ok_or(Miss::Absent)?.client.clone();
-        if self.links().is_cut(to) {
+        if self.links.is_cut(to) {
             sleep(within).await;
-            return NO_ANSWER;
+            return Err(NO_ANSWER);
         }
+
         match client.call(pack(&Envelope { from: self.id, call }), within).await {
-            Ok(response) => unpack(&response.body).unwrap_or(NO_ANSWER),
+            Ok(response) => unpack(&response.body).unwrap_or(Err(NO_ANSWER)),
             Err(RequestError::Rejected { .. } | RequestError::NotSent(Cause::Full)) => {
                 Err(Miss::Busy)
             }
             Err(RequestError::NotSent(_)) => Err(Miss::Absent),
-            Err(_) => NO_ANSWER,
+            Err(_) => Err(NO_ANSWER),
         }
     }
 
-    async fn answer_peer(&self, body: Bytes) -> Outcome {
-        let Envelope { from, call } = unpack(&body).ok_or(Miss::Absent)?;
-        if self.links().is_cut(from) {
+    /// Returns a packed `Outcome`, of the type that [`Call`] names.
+    async fn answer_peer(&self, body: Bytes) -> Bytes {
+        let Some(Envelope { from, call }) = unpack(&body) else { return pack(&ABSENT) };
+        if self.links.is_cut(from) {
             return std::future::pending().await;
         }
-        self.answer(from, call).await
-    }
 
-    async fn answer(&self, from: NodeId, call: Call) -> Outcome {
         match call {
-            Call::Store(store, operation) => {
-                self.replicas.get(&store).ok_or(Miss::Absent)?.perform(operation).await
-            }
+            Call::Store(operation) => pack(&self.perform(operation).await),
+            Call::Heartbeat(card) => pack(&self.note_card(from, *card).map(|()| self.own_card())),
+            Call::Fetch => pack(&self.metadata().map_err(Miss::Refused)),
+            Call::Found => pack(&self.founder.get().ok_or(Miss::Absent)),
             // Boxed, so that these rare calls do not enlarge the future of every request.
-            Call::Schema => Box::pin(self.share_schema()).await,
-            Call::Change(change) => Box::pin(self.lead_change(change)).await,
-            Call::Knows(card) if self.knows(from, &card) => Ok(Answer::Done),
-            Call::Knows(_) => Err(Miss::Absent),
+            Call::Adopt(metadata) => {
+                let adopted = Box::pin(self.adopt(metadata)).await;
+                pack(&adopted.map(|()| self.own_card()).map_err(Miss::Refused))
+            }
+            Call::Join(applicant) => {
+                pack(&Box::pin(self.sponsor(&applicant)).await.map_err(Miss::Refused))
+            }
         }
-    }
-
-    fn schema_replica(&self) -> &Replica {
-        &self.replicas[&StoreId::SCHEMA]
     }
 
     fn announce(&self, event: Event) {
@@ -134,7 +162,16 @@ impl Node {
     }
 }
 
-const NO_ANSWER: Outcome = Err(Miss::TimedOut { answered: 0 });
+/// Returns a text such as `n1, n3`.
+fn list(nodes: impl IntoIterator<Item = NodeId>) -> String {
+    nodes.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(", ")
+}
 
-/// The time between looks at gossip.
+const NO_ANSWER: Miss = Miss::TimedOut { answered: 0 };
+const ABSENT: Outcome<()> = Err(Miss::Absent);
+
+/// The pause of background tasks that look at local state.
 const TICK: Duration = Duration::from_millis(50);
+
+/// The pause of background tasks that ask other nodes.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -1,98 +1,111 @@
-//! Consistent hashing: the store of each key, and the replicas of each store.
+//! Consistent hashing with virtual nodes: the tokens of each node, and the replicas of each range.
 //!
 //! ```text
-//! routing key --Murmur3--> token --ring--> the next `factor` nodes --> the store of these nodes
+//! routing key --Murmur3--> token --top 12 bits--> bucket --ring--> the next `factor` nodes
 //! ```
 //!
-//! The nodes are fixed, so one token for each node divides the ring evenly. Keyspaces with the same
-//! replication factor share their stores.
+//! The token of a virtual node is the last one of a bucket. Drivers give a node the range that ends
+//! with its token, so they compute the same replicas as the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use quorate_core::NodeId;
 use quorate_partitioning::{CassandraMurmur3, Node};
-use quorate_transport::ChannelId;
 use serde::{Deserialize, Serialize};
 
+use crate::error::{Result, invalid};
+use crate::metadata::as_wire;
+
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Ring {
-    tokens: BTreeMap<NodeId, i64>,
-    points: quorate_partitioning::Ring,
+    /// The tokens before rounding, from which the next balanced ones are computed.
+    #[serde(with = "as_wire")]
+    allocation: quorate_partitioning::Ring,
+    /// The buckets that end with a token.
+    points: BTreeMap<u64, Slot>,
 }
 
-/// A store of rows has one bit for each of its replicas, counted in the order of all ids.
+/// The tokens of one node. A slot is named after its first node, and passes to a replacement.
 #[derive(Clone, Copy, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
-pub(crate) struct StoreId(u16);
+pub(crate) struct Slot(pub(crate) NodeId);
+
+/// The replicas of each range, by its first key.
+pub(crate) type Ranges = BTreeMap<Bytes, BTreeSet<NodeId>>;
 
 impl Ring {
-    pub(crate) fn new(nodes: &BTreeSet<NodeId>) -> Self {
-        assert!((1..=NODES_MAX).contains(&nodes.len()), "the arguments were checked");
-        let step = u64::MAX / nodes.len() as u64;
-        let mut tokens = BTreeMap::new();
-        let mut points = quorate_partitioning::Ring::with_tokens();
-        for (&id, index) in nodes.iter().zip(0..) {
-            let token = i64::MIN.wrapping_add_unsigned(step / 2 + step * index);
-            tokens.insert(id, token);
-            points = points.tokens(Node::new(id), [CassandraMurmur3::place(token)]);
+    pub(crate) fn new(founders: &BTreeSet<NodeId>) -> Result<Self> {
+        let builder = quorate_partitioning::Ring::allocated(TOKENS_PER_NODE, BALANCED_FACTOR);
+        let allocation = builder.nodes(founders.iter().copied().map(Node::new)).build();
+        let mut ring = Self { allocation: allocation.map_err(invalid)?, points: BTreeMap::new() };
+        for id in founders {
+            ring.round_tokens(Slot(*id));
         }
-        Self { tokens, points: points.build().expect("ids and tokens are distinct") }
+        Ok(ring)
     }
 
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
-        self.tokens.keys().copied()
+    pub(crate) fn add(&mut self, slot: Slot) -> Result<()> {
+        self.allocation = self.allocation.with_node(Node::new(slot.0)).map_err(invalid)?;
+        self.round_tokens(slot);
+        Ok(())
     }
 
-    pub(crate) fn token_of(&self, node: NodeId) -> i64 {
-        self.tokens[&node]
+    pub(crate) fn remove(&mut self, slot: Slot) -> Result<()> {
+        self.allocation = self.allocation.without_node(slot.0).map_err(invalid)?;
+        self.points.retain(|_, owner| *owner != slot);
+        Ok(())
     }
 
-    pub(crate) fn store_of(&self, routing_key: &[u8], factor: usize) -> StoreId {
-        self.store_at(CassandraMurmur3::token(routing_key), factor)
+    /// Returns the tokens of `slot`, in ascending order.
+    pub(crate) fn tokens(&self, slot: Slot) -> impl Iterator<Item = i64> {
+        let own = self.points.iter().filter(move |(_, owner)| **owner == slot);
+        own.map(|(bucket, _)| i64::MIN.wrapping_add_unsigned(bucket << BUCKET_BITS | BUCKET_MASK))
     }
 
-    /// Returns the stores among which a table is divided.
-    pub(crate) fn stores(&self, factor: usize) -> BTreeSet<StoreId> {
-        self.tokens.values().map(|token| self.store_at(*token, factor)).collect()
-    }
-
-    /// Returns the stores of all factors. A new store needs all its replicas once, so none can wait
-    /// for its first keyspace.
-    pub(crate) fn stores_at(&self, node: NodeId) -> impl Iterator<Item = StoreId> {
-        let of_rows = (1..=self.tokens.len()).flat_map(|factor| self.stores(factor));
-        of_rows.chain([StoreId::SCHEMA]).filter(move |store| self.replicas(*store).contains(&node))
-    }
-
-    /// Returns the replicas in the order of their ids.
-    pub(crate) fn replicas(&self, store: StoreId) -> Vec<NodeId> {
-        self.bits().filter(|(_, bit)| store.0 & bit != 0).map(|(node, _)| node).collect()
-    }
-
-    /// Returns a name for directories and metrics, such as `rows-1-3`.
-    pub(crate) fn name_of(&self, store: StoreId) -> String {
-        if store == StoreId::SCHEMA {
-            return "schema".to_owned();
+    /// Divides the ring among `holders`. The tokens of other slots are skipped.
+    pub(crate) fn ranges(&self, holders: &BTreeMap<Slot, NodeId>, factor: usize) -> Result<Ranges> {
+        let mut builder = quorate_partitioning::Ring::with_tokens();
+        for (slot, id) in holders {
+            builder = builder.tokens(Node::new(*id), self.tokens(*slot).map(place));
         }
-        let ids: Vec<_> = self.replicas(store).iter().map(|id| format!("{:x}", id.0)).collect();
-        format!("rows-{}", ids.join("-"))
+        let ring = builder.build().map_err(invalid)?;
+        let replicas_at = |start| ring.preference_list_at(start, factor).iter().copied().collect();
+
+        let mut ranges = Ranges::from([(Bytes::new(), replicas_at(0))]);
+        for start in ring.tokens().filter_map(|(token, _)| token.checked_add(1)) {
+            let replicas = replicas_at(start);
+            // A scan takes a round trip for each range, so equal neighbors are merged.
+            if ranges.values().next_back() != Some(&replicas) {
+                ranges.insert(Bytes::copy_from_slice(&start.to_be_bytes()), replicas);
+            }
+        }
+        Ok(ranges)
     }
 
-    fn store_at(&self, token: i64, factor: usize) -> StoreId {
-        let replicas = self.points.preference_list_at(CassandraMurmur3::place(token), factor);
-        StoreId(self.bits().filter(|(node, _)| replicas.contains(node)).map(|(_, bit)| bit).sum())
-    }
-
-    fn bits(&self) -> impl Iterator<Item = (NodeId, u16)> {
-        self.nodes().enumerate().map(|(index, node)| (node, 1 << index))
+    /// Moves each token to the end of its bucket, or of the next free one.
+    fn round_tokens(&mut self, slot: Slot) {
+        for (token, _) in self.allocation.tokens().filter(|(_, id)| *id == slot.0) {
+            let mut buckets = (0..BUCKETS).map(|step| ((token >> BUCKET_BITS) + step) % BUCKETS);
+            if let Some(bucket) = buckets.find(|bucket| !self.points.contains_key(bucket)) {
+                self.points.insert(bucket, slot);
+            }
+        }
     }
 }
 
-impl StoreId {
-    /// Every node is a replica of this store.
-    pub(crate) const SCHEMA: Self = Self(u16::MAX);
-
-    pub(crate) fn channel(self) -> ChannelId {
-        ChannelId(self.0.into())
-    }
+/// Returns the unsigned number that sorts like `token`.
+pub(crate) const fn place(token: i64) -> u64 {
+    CassandraMurmur3::place(token)
 }
 
-/// Each of n nodes runs n (n - 1) / 2 + 2 stores, each with a log and a thread.
-pub(crate) const NODES_MAX: usize = 9;
+/// The low bits of a place, which never decide its replicas.
+pub(crate) const BUCKET_BITS: u32 = 52;
+pub(crate) const BUCKETS: u64 = 1 << (u64::BITS - BUCKET_BITS);
+const BUCKET_MASK: u64 = (1 << BUCKET_BITS) - 1;
+
+/// The limit of the store.
+pub(crate) const NODES_MAX: usize = 64;
+
+/// Cassandra's `num_tokens` and `allocate_tokens_for_local_replication_factor`.
+const TOKENS_PER_NODE: u32 = 16;
+const BALANCED_FACTOR: u8 = 3;

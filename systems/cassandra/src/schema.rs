@@ -1,8 +1,4 @@
-//! Keyspaces and tables, as a CRDT: both sides of a network partition may change the schema.
-//!
-//! Each name has a generation, which every `CREATE` and `DROP` raises. The greater generation wins
-//! a merge. The id of a table has its generation and a hash of its layout. So a table that is
-//! created again has no old rows, and equal tables from two sides become one with all their rows.
+//! Keyspaces and tables, and the statements that change them.
 
 mod replication;
 mod table;
@@ -11,190 +7,195 @@ mod table_id;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use quorate_core::DecodeError;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result, invalid};
-use crate::packed::{pack, unpack};
 
 pub(crate) use replication::{DATA_CENTER, Replication};
 pub(crate) use table::{Column, Layout, Options, Place, TTL_SECONDS_MAX, Table};
-pub(crate) use table_id::{Origin, TableId};
+pub(crate) use table_id::TableId;
 
 #[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Schema {
     keyspaces: BTreeMap<String, Keyspace>,
+    last_table_id: u32,
 }
 
-#[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
 struct Keyspace {
-    replication: Versioned<Replication>,
-    tables: BTreeMap<String, Versioned<Arc<Layout>>>,
+    replication: Replication,
+    tables: BTreeMap<String, Definition>,
 }
 
-/// The greater one wins a merge, so the order of the fields matters.
-#[derive(Clone, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
-struct Versioned<T> {
-    generation: u32,
-    /// The nodes that were up at the change. Of two definitions, that of the larger side stays.
-    witnesses: usize,
-    /// `None` after a `DROP`.
-    definition: Option<T>,
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
+struct Definition {
+    id: TableId,
+    layout: Arc<Layout>,
 }
 
-#[derive(Clone, Deserialize, Serialize)]
+#[derive(Clone)]
 pub(crate) struct Change {
     pub(crate) keyspace: String,
     pub(crate) target: Target,
-    /// `IF EXISTS` or `IF NOT EXISTS`.
+    /// `IF EXISTS` or `IF NOT EXISTS`, for the keyspace or the table.
     pub(crate) is_optional: bool,
 }
 
-/// An object with its new definition, or with `None` for a `DROP`.
-#[derive(Clone, Deserialize, Serialize)]
+#[derive(Clone)]
 pub(crate) enum Target {
+    /// `CREATE` with the definition, or `DROP`.
     Keyspace(Option<Replication>),
+    /// `CREATE` with the definition, or `DROP`.
     Table(String, Option<Arc<Layout>>),
+    AlterKeyspace(Replication),
+    AddColumns {
+        table: String,
+        columns: Vec<Column>,
+        if_not_exists: bool,
+    },
+    Truncate(String),
 }
 
 /// A change, as drivers are told about it.
 #[derive(Clone)]
 pub(crate) struct Notice {
-    pub(crate) is_created: bool,
+    pub(crate) effect: Effect,
     pub(crate) keyspace: String,
     pub(crate) table: Option<String>,
 }
 
-impl Schema {
-    /// Reads the result of [`to_stored`](Self::to_stored).
-    pub(crate) fn from_stored(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let corrupt = DecodeError::Mismatch { field: "schema" };
-        match bytes.split_first().ok_or(corrupt)? {
-            (&VERSION, packed) => unpack(packed).ok_or(corrupt),
-            (&found, _) => Err(DecodeError::UnknownKind { field: "version of the schema", found }),
-        }
-    }
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum Effect {
+    Created,
+    Updated,
+    Dropped,
+}
 
+impl Schema {
     /// Returns whether the change had an effect.
-    pub(crate) fn apply(&mut self, change: &Change, witnesses: usize) -> Result<bool> {
-        let Notice { is_created, keyspace: name, table } = change.notice();
-        let keyspace = self.keyspaces.get(&name).filter(|it| it.replication.definition.is_some());
-        let exists = match (keyspace, &table) {
-            (None, Some(_)) if is_created => return Err(unknown_keyspace(&name)),
-            (None, _) => false,
-            (Some(_), None) => true,
-            (Some(keyspace), Some(table)) => {
-                keyspace.tables.get(table).is_some_and(|it| it.definition.is_some())
-            }
-        };
-        if exists == is_created {
-            return match table {
-                _ if change.is_optional => Ok(false),
-                _ if exists => {
-                    Err(Error::Exists { keyspace: name, table: table.unwrap_or_default() })
-                }
-                Some(table) => Err(unknown_table(&table)),
-                None => Err(unknown_keyspace(&name)),
-            };
+    pub(crate) fn apply(&mut self, change: &Change) -> Result<bool> {
+        if !self.is_applicable(change)? {
+            return Ok(false);
         }
-        let keyspace = self.keyspaces.entry(name).or_default();
-        match change.target.clone() {
-            Target::Keyspace(replication) => {
-                keyspace.replication.set(replication, witnesses);
-                keyspace.tables.clear();
+
+        let name = &change.keyspace;
+        match &change.target {
+            Target::Keyspace(Some(replication)) => {
+                let keyspace = Keyspace { replication: *replication, tables: BTreeMap::new() };
+                self.keyspaces.insert(name.clone(), keyspace);
             }
-            Target::Table(name, layout) => {
-                keyspace.tables.entry(name).or_default().set(layout, witnesses);
+            Target::Keyspace(None) => {
+                self.keyspaces.remove(name);
             }
+            Target::AlterKeyspace(replication) => self.keyspace(name)?.replication = *replication,
+            Target::Table(table, Some(layout)) => {
+                let definition = Definition { id: self.take_id()?, layout: Arc::clone(layout) };
+                self.keyspace(name)?.tables.insert(table.clone(), definition);
+            }
+            Target::Table(table, None) => {
+                self.keyspace(name)?.tables.remove(table);
+            }
+            Target::AddColumns { table, columns, if_not_exists } => {
+                let definition = self.definition(name, table)?;
+                let layout = definition.layout.add(columns, *if_not_exists)?;
+                if layout == *definition.layout {
+                    return Ok(false);
+                }
+                definition.layout = Arc::new(layout);
+            }
+            Target::Truncate(table) => self.definition(name, table)?.id = self.take_id()?,
         }
         Ok(true)
     }
 
-    pub(crate) fn merge(&mut self, other: Self) {
-        for (name, theirs) in other.keyspaces {
-            let ours = self.keyspaces.entry(name).or_default();
-            if theirs.replication.generation > ours.replication.generation {
-                *ours = theirs;
-            } else if theirs.replication.generation == ours.replication.generation {
-                ours.replication.merge(theirs.replication);
-                for (name, table) in theirs.tables {
-                    ours.tables.entry(name).or_default().merge(table);
-                }
-            }
-        }
+    pub(crate) fn keyspaces(&self) -> impl Iterator<Item = (&String, Replication)> {
+        self.keyspaces.iter().map(|(name, it)| (name, it.replication))
     }
 
-    /// Returns the version in one byte, and the packed schema.
-    pub(crate) fn to_stored(&self) -> Bytes {
-        [&[VERSION][..], &pack(self)].concat().into()
-    }
-
-    /// Returns whether this schema has the table, or a change that has replaced it.
-    pub(crate) fn has_seen(&self, id: TableId) -> bool {
-        self.keyspaces.iter().any(|(name, Keyspace { replication, tables })| {
-            id.keyspace.is_known_to(name, replication.generation)
-                && (id.keyspace.generation < replication.generation
-                    || tables.iter().any(|(name, it)| id.table.is_known_to(name, it.generation)))
+    pub(crate) fn tables(&self) -> impl Iterator<Item = Table> {
+        self.keyspaces.iter().flat_map(|(keyspace, Keyspace { replication, tables })| {
+            tables.iter().map(|(name, definition)| Table {
+                id: definition.id,
+                keyspace: keyspace.clone(),
+                name: name.clone(),
+                factor: replication.factor(),
+                layout: Arc::clone(&definition.layout),
+            })
         })
     }
 
-    pub(crate) fn keyspaces(&self) -> impl Iterator<Item = (&String, Replication)> {
-        self.keyspaces.iter().filter_map(|(name, it)| Some((name, it.replication.definition?)))
+    /// Returns whether `id` was given to a table, which may be dropped by now.
+    pub(crate) const fn has_assigned(&self, id: TableId) -> bool {
+        id.0 <= self.last_table_id
     }
 
-    pub(crate) fn tables(&self) -> Vec<Table> {
-        let mut tables = Vec::new();
-        for (keyspace_name, replication) in self.keyspaces() {
-            let keyspace = &self.keyspaces[keyspace_name];
-            let factor = replication.factor();
-            for (name, table) in &keyspace.tables {
-                let Some(layout) = &table.definition else { continue };
-                let columns = [&layout.partition_key, &layout.clustering_key, &layout.regular];
-                tables.push(Table {
-                    id: TableId::new(
-                        Origin::new(keyspace_name, keyspace.replication.generation),
-                        Origin::new(name, table.generation),
-                        &pack(&(keyspace_name, name, factor, columns)),
-                    ),
-                    keyspace: keyspace_name.clone(),
-                    name: name.clone(),
-                    factor,
-                    layout: Arc::clone(layout),
-                });
-            }
+    /// Checks that the object of `change` exists, or for a `CREATE` that it does not.
+    fn is_applicable(&self, change: &Change) -> Result<bool> {
+        let is_created = change.effect() == Effect::Created;
+        let exists = match (self.keyspaces.get(&change.keyspace), change.table()) {
+            (None, Some(_)) if is_created => return Err(unknown_keyspace(&change.keyspace)),
+            (None, _) => false,
+            (Some(_), None) => true,
+            (Some(keyspace), Some(table)) => keyspace.tables.contains_key(table),
+        };
+
+        match change.table() {
+            _ if exists != is_created => Ok(true),
+            _ if change.is_optional => Ok(false),
+            table if exists => Err(Error::Exists {
+                keyspace: change.keyspace.clone(),
+                table: table.cloned().unwrap_or_default(),
+            }),
+            Some(table) => Err(unknown_table(table)),
+            None => Err(unknown_keyspace(&change.keyspace)),
         }
-        tables
+    }
+
+    fn take_id(&mut self) -> Result<TableId> {
+        let id = TableId(self.last_table_id.saturating_add(1));
+        if id >= TableId::FIRST_SYSTEM {
+            return Err(invalid("the cluster has used all its table ids"));
+        }
+        self.last_table_id = id.0;
+        Ok(id)
+    }
+
+    fn keyspace(&mut self, name: &str) -> Result<&mut Keyspace> {
+        self.keyspaces.get_mut(name).ok_or_else(|| unknown_keyspace(name))
+    }
+
+    fn definition(&mut self, keyspace: &str, table: &str) -> Result<&mut Definition> {
+        self.keyspace(keyspace)?.tables.get_mut(table).ok_or_else(|| unknown_table(table))
     }
 }
 
 impl Change {
-    pub(crate) fn notice(&self) -> Notice {
+    /// Returns `None` for `TRUNCATE`, which is no schema change for drivers.
+    pub(crate) fn notice(&self) -> Option<Notice> {
+        if matches!(self.target, Target::Truncate(_)) {
+            return None;
+        }
         let keyspace = self.keyspace.clone();
-        match &self.target {
-            Target::Keyspace(it) => Notice { is_created: it.is_some(), keyspace, table: None },
-            Target::Table(name, it) => {
-                Notice { is_created: it.is_some(), keyspace, table: Some(name.clone()) }
+        Some(Notice { effect: self.effect(), keyspace, table: self.table().cloned() })
+    }
+
+    const fn effect(&self) -> Effect {
+        match self.target {
+            Target::Keyspace(Some(_)) | Target::Table(_, Some(_)) => Effect::Created,
+            Target::Keyspace(None) | Target::Table(_, None) => Effect::Dropped,
+            Target::AlterKeyspace(_) | Target::AddColumns { .. } | Target::Truncate(_) => {
+                Effect::Updated
             }
         }
     }
-}
 
-impl<T: Ord> Versioned<T> {
-    fn set(&mut self, definition: Option<T>, witnesses: usize) {
-        *self = Self { generation: self.generation.saturating_add(1), witnesses, definition };
-    }
-
-    fn merge(&mut self, other: Self) {
-        if other > *self {
-            *self = other;
+    const fn table(&self) -> Option<&String> {
+        match &self.target {
+            Target::Keyspace(_) | Target::AlterKeyspace(_) => None,
+            Target::Table(table, _)
+            | Target::AddColumns { table, .. }
+            | Target::Truncate(table) => Some(table),
         }
-    }
-}
-
-impl<T> Default for Versioned<T> {
-    fn default() -> Self {
-        Self { generation: 0, witnesses: 0, definition: None }
     }
 }
 
@@ -206,5 +207,3 @@ pub(crate) fn unknown_keyspace(name: &str) -> Error {
 pub(crate) fn unknown_table(name: &str) -> Error {
     invalid(format!("unconfigured table {name}"))
 }
-
-const VERSION: u8 = 1;

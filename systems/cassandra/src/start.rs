@@ -6,30 +6,53 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join_all, select_all};
+use futures::future::{join_all, select_all, try_join_all};
 use quorate_systems::{Failure, Interrupt, Layout, Spread, System, say};
 use tokio::time::sleep;
 
+use crate::consensus::{raft_config, recover};
 use crate::node::{Node, Running};
+use crate::origin::Origin;
 use crate::ring::NODES_MAX;
-use crate::{Arguments, demo};
+use crate::{Arguments, demo, tool};
 
 /// Runs the program until it is interrupted, or a node fails.
 #[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
-    quorate_systems::run(&arguments.common, demo::run, async |it| serve(arguments, it).await)
+    quorate_systems::run(&arguments.common, demo::run, async |mut interrupt| {
+        let Some(tool) = &arguments.tool else { return serve(arguments, interrupt).await };
+        tokio::select! {
+            outcome = tool::run(tool) => outcome,
+            () = interrupt.wait() => Err("interrupted; a move continues: see `status`".into()),
+        }
+    })
 }
 
 async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Failure> {
-    if arguments.common.join {
-        return Err("--join is not supported: the nodes of a cluster are fixed".into());
+    let options = &arguments.options;
+    if arguments.common.join && options.seed.is_empty() {
+        return Err("--join needs --seed, with the --listen address of a running node".into());
     }
     if arguments.common.peers.len() > NODES_MAX {
         return Err(format!("--peers may name at most {NODES_MAX} nodes").into());
     }
+
     let mut layout = Layout::open(&arguments.common, SYSTEM)?;
+    let finding = try_join_all(layout.sites.iter().map(|site| Origin::find(site, options)));
+    let origins = tokio::select! {
+        origins = finding => origins?,
+        () = interrupt.wait() => return Ok(()),
+    };
+    if arguments.recover {
+        let known = |index: usize| origins[index].metadata.as_deref();
+        let version = |index: &usize| known(*index).map(|it| it.lineage.head.number);
+        let newest = (0..origins.len()).max_by_key(version).unwrap_or(0);
+        return recover(raft_config(&layout.sites[newest].config, options, known(newest))).await;
+    }
+
     // A signal waits for the starts, which could otherwise recreate a temporary directory.
-    let starts = layout.sites.drain(..).map(|site| Running::start(site, arguments.options.clone()));
+    let sites = layout.sites.drain(..).zip(origins);
+    let starts = sites.map(|(site, origin)| Running::start(site, origin, options.clone()));
     let mut nodes = Vec::new();
     let mut outcome = Ok(());
     for started in join_all(starts).await {
@@ -38,13 +61,13 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
             Err(failure) => outcome = outcome.and(Err(failure)),
         }
     }
+
     if outcome.is_ok() {
         let greeting = greet(nodes.iter().map(|it| Arc::clone(&it.node)).collect());
-        let failures = select_all(nodes.iter_mut().map(|it| Box::pin(it.failure())));
         tokio::select! {
             biased;
             never = greeting => match never {},
-            (failure, ..) = failures => outcome = Err(failure),
+            ended = supervise(&mut nodes) => outcome = ended,
             () = interrupt.wait() => {}
         }
     }
@@ -52,17 +75,30 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
     outcome
 }
 
+/// Ends when one node fails, or when all have left the cluster.
+async fn supervise(nodes: &mut Vec<Running>) -> Result<(), Failure> {
+    while !nodes.is_empty() {
+        let (ended, index, _) = select_all(nodes.iter_mut().map(|it| Box::pin(it.ended()))).await;
+        ended?;
+        nodes.remove(index).stop().await;
+    }
+    Ok(())
+}
+
 /// Prints the addresses at once, and the first command when it would work.
-async fn greet(nodes: Vec<Arc<Node>>) -> Infallible {
+async fn greet(mut nodes: Vec<Arc<Node>>) -> Infallible {
     for node in &nodes {
         say(format_args!("{}  {}", node.id, node.address));
     }
     for node in &nodes {
-        while node.check_readiness().await.is_err() {
+        while !node.is_gone() && node.check_readiness().await.is_err() {
             sleep(READINESS_POLL_INTERVAL).await;
         }
     }
-    say(format_args!("try: cqlsh {} {}", nodes[0].address.ip(), nodes[0].address.port()));
+
+    if let Some(node) = nodes.drain(..).find(|node| !node.is_gone()) {
+        say(format_args!("try: cqlsh {} {}", node.address.ip(), node.address.port()));
+    }
     pending().await
 }
 

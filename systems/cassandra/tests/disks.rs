@@ -30,7 +30,8 @@ async fn an_emptied_node_forwards_and_never_answers_from_its_own_copy() {
     assert_like(cassandra.get(3, "/readyz").await, "503 .. n1 is not connected");
     cassandra.rows(3, ONE, &insert(2, 1, "b")).await;
     assert_eq!(cassandra.rows(3, ONE, "SELECT v FROM ks.t").await, ["b"]);
-    cassandra.rows(3, ONE, "CREATE TABLE ks.new (k int PRIMARY KEY)").await;
+    // n3 has also lost its votes.
+    assert_like(cassandra.error(2, ONE, "DROP TABLE ks.t").await, "0x1001 .. needs a majority");
 
     cassandra.restart(1);
     cassandra.wait_until_whole().await;
@@ -49,7 +50,6 @@ async fn a_node_with_a_full_disk_forwards_and_catches_up() {
     }
     assert_eq!(cassandra.rows(1, QUORUM, COUNT).await, ["3"]);
     assert_like(cassandra.get(1, "/readyz").await, "503 .. the disk is full");
-    // n1 is the oldest node, which would run this change.
     cassandra.rows(2, ONE, "CREATE TABLE ks.new (k int PRIMARY KEY)").await;
     cassandra.wait_for_rows(1, QUORUM, "SELECT * FROM ks.new", &[]).await;
 
@@ -83,12 +83,12 @@ async fn a_failing_disk_ends_its_node_without_an_acknowledgement() {
 async fn a_log_that_has_lost_its_end_needs_the_operator() {
     let mut cassandra = Cassandra::start(1, &[]).await;
     cassandra.rows(1, ONE, &insert(1, 1, "kept")).await;
-    let mut older = copy(&cassandra.cluster.directory(1).join("rows-1"));
+    let mut older = copy(&cassandra.cluster.directory(1).join("rows"));
     older.retain(|(path, _)| path.extension().is_some_and(|it| it == "wal"));
     cassandra.rows(1, ONE, &insert(1, 2, "lost")).await;
     assert!(cassandra.cluster.stop(1));
     restore(older);
-    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows-1 .. lost its end");
+    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows .. lost its end");
     cassandra.cluster.start(1, &["--accept-lost-records"]).unwrap();
     cassandra.wait_for_rows(1, ONE, "SELECT v FROM ks.t", &["kept"]).await;
 }
@@ -96,7 +96,7 @@ async fn a_log_that_has_lost_its_end_needs_the_operator() {
 #[tokio::test]
 async fn an_old_copy_of_a_store_is_reported_and_refilled() {
     let mut cassandra = Cassandra::start(2, &[]).await;
-    let store = cassandra.cluster.directory(2).join("rows-1-2");
+    let store = cassandra.cluster.directory(2).join("rows");
     assert!(cassandra.cluster.stop(2));
     let older = copy(&store);
     cassandra.restart(2);
@@ -106,7 +106,7 @@ async fn an_old_copy_of_a_store_is_reported_and_refilled() {
     cassandra.cluster.kill(2);
     restore(older);
     cassandra.restart(2);
-    cassandra.wait_for_report(2, "rows-1-2: the directory is an old copy").await;
+    cassandra.wait_for_report(2, "rows: the directory is an old copy").await;
     cassandra.wait_until_whole().await;
     assert!(cassandra.cluster.stop(2));
     cassandra.run_only(&[2]).await;
@@ -116,7 +116,7 @@ async fn an_old_copy_of_a_store_is_reported_and_refilled() {
 #[tokio::test]
 async fn writes_at_a_node_with_a_recent_snapshot_are_not_lost() {
     let mut cassandra = Cassandra::start(3, &[]).await;
-    let store = cassandra.cluster.directory(1).join("rows-1-2-3");
+    let store = cassandra.cluster.directory(1).join("rows");
     cassandra.rows(1, ALL, &update(0..20, "first")).await;
     cassandra.cluster.suspend(1);
     let snapshot = copy(&store);
@@ -139,7 +139,7 @@ async fn two_restored_nodes_keep_their_writes_when_the_third_returns() {
     let mut cassandra = Cassandra::start(3, &[]).await;
     cassandra.rows(1, ALL, &update(0..30, "first")).await;
     cassandra.run_only(&[]).await;
-    let stores = [1, 2].map(|id| cassandra.cluster.directory(id).join("rows-1-2-3"));
+    let stores = [1, 2].map(|id| cassandra.cluster.directory(id).join("rows"));
     let snapshots = stores.each_ref().map(|store| copy(store));
     cassandra.run_only(&[1, 2, 3]).await;
     for value in ["second", "third"] {
@@ -155,7 +155,7 @@ async fn two_restored_nodes_keep_their_writes_when_the_third_returns() {
 
     cassandra.restart(3);
     for id in [1, 2] {
-        cassandra.wait_for_report(id, "rows-1-2-3: the directory is an old copy").await;
+        cassandra.wait_for_report(id, "rows: the directory is an old copy").await;
     }
     for id in 1..=3 {
         cassandra.wait_for_rows(id, ALL, VALUES, &["new"; 60]).await;
@@ -165,7 +165,7 @@ async fn two_restored_nodes_keep_their_writes_when_the_third_returns() {
 #[tokio::test]
 async fn a_row_that_only_an_old_copy_has_moves_into_a_file() {
     let mut cassandra = Cassandra::start(2, &[]).await;
-    let store = cassandra.cluster.directory(2).join("rows-1-2");
+    let store = cassandra.cluster.directory(2).join("rows");
     cassandra.rows(2, ALL, &insert(1, 1, "kept")).await;
     cassandra.cluster.kill(1);
     cassandra.rows(2, ONE, &insert(2, 1, "unreplicated")).await;
@@ -187,13 +187,13 @@ async fn a_row_that_only_an_old_copy_has_moves_into_a_file() {
 #[tokio::test]
 async fn a_damaged_only_copy_keeps_its_readable_rows() {
     let mut cassandra = Cassandra::start(1, &[]).await;
-    let store = cassandra.cluster.directory(1).join("rows-1");
+    let store = cassandra.cluster.directory(1).join("rows");
     cassandra.rows(1, ONE, &update(0..9, "kept")).await;
     cassandra.rows(1, ONE, &update(9..10, "rotten")).await;
     cassandra.rows(1, ONE, &update(10..100, "kept")).await;
     assert!(cassandra.cluster.stop(1));
     flip_bit(&store, "rotten");
-    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows-1 .. --accept-lost-records");
+    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows .. --accept-lost-records");
 
     cassandra.cluster.start(1, &["--accept-lost-records"]).unwrap();
     cassandra.wait_for_report(1, "the log was corrupt (lost 1 of").await;
@@ -209,10 +209,10 @@ async fn a_damaged_only_copy_keeps_its_readable_rows() {
 async fn a_store_without_its_segment_confirms_no_write_and_serves_reads() {
     let cassandra = Cassandra::with_timeout(1, "2000", &[]).await;
     cassandra.wait_for_rows(1, ONE, &insert(1, 1, "a"), &[]).await;
-    fs::remove_file(cassandra.cluster.directory(1).join("rows-1").join(SEGMENT)).unwrap();
+    fs::remove_file(cassandra.cluster.directory(1).join("rows").join(SEGMENT)).unwrap();
 
     cassandra.wait_for_metric(1, "log_damaged", 1).await;
-    assert_like(cassandra.get(1, "/readyz").await, "503 .. rows-1 .. save the state first");
+    assert_like(cassandra.get(1, "/readyz").await, "503 .. rows .. save the state first");
     cassandra.wait_for_rows(1, ONE, VALUES, &["a"]).await;
     assert!(cassandra.run(1, &Query::new(ONE, insert(2, 1, "doomed"))).await.is_err());
 }
@@ -222,9 +222,9 @@ async fn a_running_node_finds_a_corrupt_record() {
     let cassandra = Cassandra::start(1, &[]).await;
     cassandra.rows(1, ONE, &insert(1, 1, "rotten")).await;
     cassandra.rows(1, ONE, &insert(2, 1, "")).await;
-    flip_bit(&cassandra.cluster.directory(1).join("rows-1"), "rotten");
+    flip_bit(&cassandra.cluster.directory(1).join("rows"), "rotten");
 
-    cassandra.wait_for_report(1, "rows-1: the log is corrupt").await;
+    cassandra.wait_for_report(1, "rows: the log is corrupt").await;
     assert_like(cassandra.get(1, "/readyz").await, "200 .. the log is corrupt");
 }
 
@@ -234,13 +234,13 @@ async fn a_corrupt_or_missing_log_is_not_taken_for_an_empty_one() {
     cassandra.rows(1, ONE, &insert(1, 1, &"x".repeat(10_000))).await;
     cassandra.rows(1, ONE, &insert(2, 1, "")).await;
     assert!(cassandra.cluster.stop(1));
-    let mut files = copy(&cassandra.cluster.directory(1).join("rows-1")).into_iter();
+    let mut files = copy(&cassandra.cluster.directory(1).join("rows")).into_iter();
     let (path, mut bytes) = files.find(|(_, bytes)| bytes.len() > 10_000).unwrap();
     bytes[5000] ^= 1;
     fs::write(&path, bytes).unwrap();
-    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows-1 .. move the directory away");
+    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows .. move the directory away");
     fs::remove_file(path).unwrap();
-    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows-1 .. files of the log");
+    assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows .. files of the log");
 }
 
 #[tokio::test]
@@ -251,7 +251,93 @@ async fn a_node_ends_if_its_directory_disappears() {
     cassandra.wait_for_report(1, "the directory has been removed").await;
 }
 
-fn copy(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+#[tokio::test]
+async fn rows_outlast_the_loss_of_their_schema() {
+    let mut cassandra = Cassandra::start(1, &[]).await;
+    let directory = cassandra.cluster.directory(1);
+    let metadata = directory.join("rows/METADATA");
+    cassandra.fill(1, ONE, "ks.t", vec![1, 2]).await;
+    cassandra.cluster.kill(1);
+    let saved = fs::read(&metadata).unwrap();
+
+    fs::remove_dir_all(directory.join("catalog")).unwrap();
+    fs::remove_file(&metadata).unwrap();
+    cassandra.restart(1);
+    cassandra.wait_for_report(1, "the rows are newer than any schema").await;
+
+    // Each of the two copies restores the other one.
+    for (content, keyspace) in [(&saved[..], "first"), (&saved[..40], "second")] {
+        cassandra.cluster.kill(1);
+        fs::write(&metadata, content).unwrap();
+        cassandra.restart(1);
+        cassandra.create(keyspace, 1).await;
+        assert_eq!(cassandra.rows(1, ONE, COUNT).await, ["2"]);
+    }
+}
+
+#[tokio::test]
+async fn a_directory_of_a_cluster_with_the_same_name_stays_out() {
+    let (mut cassandra, mut other) =
+        tokio::join!(Cassandra::start(3, &[]), Cassandra::start(3, &[]));
+    cassandra.rows(1, ALL, &insert(1, 1, "ours")).await;
+    other.create("newer", 1).await;
+    other.rows(1, ALL, &insert(1, 1, "foreign")).await;
+    other.run_only(&[]).await;
+
+    cassandra.wipe(3);
+    fs::rename(other.cluster.directory(3), cassandra.cluster.directory(3)).unwrap();
+    cassandra.restart(3);
+    cassandra.wait_for_report(1, "n3 has a conflicting schema history").await;
+    assert_like(cassandra.get(3, "/readyz").await, "503 .. another cluster");
+    assert_like(cassandra.error(1, ALL, VALUES).await, "0x1000");
+    assert_eq!(cassandra.rows(1, QUORUM, VALUES).await, ["ours"]);
+}
+
+#[tokio::test]
+async fn a_node_whose_whole_directory_went_back_gets_the_newer_schema() {
+    let mut cassandra = Cassandra::start(3, &[]).await;
+    cassandra.rows(1, ALL, &insert(1, 1, "truncated")).await;
+    assert!(cassandra.cluster.stop(3));
+    let parts = ["catalog", "rows"].map(|name| cassandra.cluster.directory(3).join(name));
+    let snapshots = parts.each_ref().map(|part| copy(part));
+    cassandra.restart(3);
+    cassandra.wait_until_whole().await;
+    cassandra.rows(3, ONE, "TRUNCATE ks.t").await;
+    cassandra.rows(3, ALL, &insert(2, 1, "new")).await;
+
+    cassandra.cluster.kill(3);
+    for (part, snapshot) in parts.iter().zip(snapshots) {
+        replace(part, snapshot);
+    }
+    cassandra.restart(3);
+    cassandra.wait_until_whole().await;
+    assert_eq!(cassandra.rows(3, ONE, VALUES).await, ["new"]);
+    cassandra.create_at(3, "later", 3).await;
+}
+
+#[tokio::test]
+async fn rows_outlast_a_lost_majority_and_a_recovery_frees_the_schema() {
+    let mut cassandra = Cassandra::start(4, &[]).await;
+    cassandra.rows(1, ALL, &insert(1, 1, "kept")).await;
+    cassandra.try_start(1, &["--recover"]).unwrap();
+    cassandra.wait_for_report(1, "the cluster has a majority").await;
+    cassandra.create_at(2, "missed", 2).await;
+
+    for id in [3, 4] {
+        cassandra.wipe(id);
+    }
+    cassandra.run_only(&[]).await;
+    cassandra.try_start(1, &["--recover"]).unwrap();
+    cassandra.wait_for_exit(1).await;
+    cassandra.run_only(&[1, 2, 3, 4]).await;
+    for id in 1..=4 {
+        cassandra.create_at(id, &format!("after{id}"), 1).await;
+        assert_eq!(cassandra.rows(id, ONE, VALUES).await, ["kept"]);
+        cassandra.rows(id, ALL, "SELECT * FROM missed.t").await;
+    }
+}
+
+pub(crate) fn copy(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     // A running node renames temporary files.
     paths.filter_map(|path| Some((path.clone(), fs::read(path).ok()?))).collect()
@@ -263,7 +349,7 @@ fn restore(files: Vec<(PathBuf, Vec<u8>)>) {
     }
 }
 
-fn replace(directory: &Path, files: Vec<(PathBuf, Vec<u8>)>) {
+pub(crate) fn replace(directory: &Path, files: Vec<(PathBuf, Vec<u8>)>) {
     fs::remove_dir_all(directory).unwrap();
     fs::create_dir(directory).unwrap();
     restore(files);

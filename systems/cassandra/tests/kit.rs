@@ -1,11 +1,15 @@
 //! Clusters with their faults, and queries.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use mini_cassandra::client::{Connection, Page, Query, QueryError};
 use mini_cassandra::{Level, Value};
-use quorate_systems::{Cluster, Ports};
+use quorate_harness::Process;
+use quorate_systems::{Cluster, Failure, Ports};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -14,7 +18,10 @@ use tokio::time::{sleep, timeout};
 pub(crate) struct Cassandra {
     pub(crate) cluster: Cluster,
     nodes: u64,
-    http: Ports,
+    founders: u64,
+    /// The further arguments of each node that has a seed.
+    joiners: BTreeMap<u64, Vec<String>>,
+    http: Vec<Ports>,
     arguments: Vec<&'static str>,
 }
 
@@ -29,13 +36,23 @@ impl Cassandra {
         millis: &'static str,
         arguments: &[&'static str],
     ) -> Self {
-        let mut cluster = Cluster::found(PROGRAM, 0, &[]).unwrap();
+        Self::of_program(PROGRAM.as_ref(), nodes, millis, arguments).await
+    }
+
+    pub(crate) async fn of_program(
+        program: &Path,
+        nodes: u64,
+        millis: &'static str,
+        arguments: &[&'static str],
+    ) -> Self {
+        let mut cluster = Cluster::found(program, 0, &[]).unwrap();
         for id in 1..=nodes {
             cluster.add(id, Ports::reserve(2).unwrap());
         }
-        let http = Ports::reserve(nodes.try_into().unwrap()).unwrap();
+        let http = (0..nodes).map(|_| Ports::reserve(1).unwrap()).collect();
         let arguments = [&["--faults", "--request-timeout-ms", millis], arguments].concat();
-        let mut cassandra = Self { cluster, nodes, http, arguments };
+        let mut cassandra =
+            Self { cluster, nodes, founders: nodes, joiners: BTreeMap::new(), http, arguments };
         for id in 1..=nodes {
             cassandra.restart(id);
         }
@@ -45,8 +62,66 @@ impl Cassandra {
     }
 
     pub(crate) fn restart(&mut self, id: u64) {
+        self.try_start(id, &[]).unwrap();
+    }
+
+    pub(crate) fn try_start(&mut self, id: u64, further: &[&str]) -> Result<(), Failure> {
         let http = self.http_address(id);
-        self.cluster.start(id, &[&self.arguments[..], &["--http", &http]].concat()).unwrap();
+        let mut arguments = [&self.arguments[..], &["--http", &http], further].concat();
+        let mut peers = Vec::from_iter(1..=self.founders);
+        if let Some(joining) = self.joiners.get(&id) {
+            arguments.extend(joining.iter().map(String::as_str));
+            peers = vec![id];
+        }
+        self.cluster.start_with_peers(id, &peers, &arguments)
+    }
+
+    /// Lets each start of `id` have a seed. New ids must follow the last one.
+    pub(crate) fn plan(&mut self, id: u64, seed: u64, further: &[&str]) {
+        if id > self.nodes {
+            self.cluster.add(id, Ports::reserve(2).unwrap());
+            self.http.push(Ports::reserve(1).unwrap());
+            self.nodes = id;
+        }
+        let mut arguments = vec![format!("--seed={}", self.cluster.address(seed))];
+        arguments.extend(further.iter().map(ToString::to_string));
+        self.joiners.insert(id, arguments);
+    }
+
+    pub(crate) fn join(&mut self, id: u64, seed: u64, further: &[&str]) -> Result<(), Failure> {
+        self.plan(id, seed, further);
+        self.try_start(id, &[])
+    }
+
+    /// Runs a subcommand against a node, and returns its output.
+    pub(crate) fn tool(
+        &self,
+        id: u64,
+        arguments: &str,
+    ) -> impl Future<Output = Result<String, String>> + use<> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let output = || file.as_file().try_clone().unwrap();
+        let mut command = Command::new(PROGRAM);
+        command.args(arguments.split(' ')).arg(format!("--host={}", self.cluster.address(id)));
+        command.stdin(Stdio::null()).stdout(output()).stderr(output());
+        let mut process = Process::spawn(&mut command).unwrap();
+        async move {
+            eventually(async || process.try_wait().unwrap().is_some()).await;
+            let text = fs::read_to_string(file).unwrap();
+            if process.wait().unwrap().success() { Ok(text) } else { Err(text) }
+        }
+    }
+
+    /// Waits until a node has ended by itself, without an error.
+    pub(crate) async fn wait_for_exit(&mut self, id: u64) {
+        eventually(async || self.cluster.exit_code(id).is_some()).await;
+        assert_eq!(self.cluster.exit_code(id), Some(0));
+    }
+
+    /// Changes the replication factor of `ks`, and waits for the end of the move.
+    pub(crate) async fn set_factor(&self, id: u64, factor: u64) {
+        self.wait_for_rows(id, ONE, &alter(factor), &[]).await;
+        self.wait_for_metric(id, "moving", 0).await;
     }
 
     pub(crate) fn wipe(&mut self, id: u64) {
@@ -67,12 +142,16 @@ impl Cassandra {
 
     /// Creates a keyspace with the table `t`.
     pub(crate) async fn create(&self, keyspace: &str, factor: u64) {
+        self.create_at(1, keyspace, factor).await;
+    }
+
+    pub(crate) async fn create_at(&self, id: u64, keyspace: &str, factor: u64) {
         let map = format!("{{'class': 'SimpleStrategy', 'replication_factor': {factor}}}");
         for text in [
             format!("CREATE KEYSPACE IF NOT EXISTS {keyspace} WITH replication = {map}"),
             format!("CREATE TABLE IF NOT EXISTS {keyspace}.t {COLUMNS}"),
         ] {
-            self.wait_for_rows(1, ONE, &text, &[]).await;
+            self.wait_for_rows(id, ONE, &text, &[]).await;
         }
     }
 
@@ -136,11 +215,11 @@ impl Cassandra {
         eventually(async || self.reports(id).contains(words)).await;
     }
 
-    /// Returns the sum of the samples that begin with `prefix`, without those of the schema.
+    /// Returns the sum of the samples that begin with `prefix`.
     pub(crate) async fn metric(&self, id: u64, prefix: &str) -> u64 {
         let text = self.get(id, "/metrics").await;
         let prefix = format!("cassandra_{prefix}");
-        let lines = text.lines().filter(|it| it.starts_with(&prefix) && !it.contains("schema"));
+        let lines = text.lines().filter(|it| it.starts_with(&prefix));
         let values = lines.map(|line| line.split_once(' ').unwrap().1.parse::<u64>().unwrap());
         values.reduce(|sum, value| sum + value).unwrap()
     }
@@ -158,7 +237,7 @@ impl Cassandra {
     }
 
     fn http_address(&self, id: u64) -> String {
-        self.http.addresses()[usize::try_from(id).unwrap() - 1].to_string()
+        self.http[usize::try_from(id).unwrap() - 1].addresses()[0].to_string()
     }
 }
 
@@ -175,6 +254,11 @@ impl Drop for Cassandra {
 
 pub(crate) fn insert(partition: u32, row: u32, value: &str) -> String {
     format!("INSERT INTO ks.t (k, c, v) VALUES ({partition}, {row}, '{value}')")
+}
+
+pub(crate) fn alter(factor: u64) -> String {
+    let map = format!("{{'class': 'SimpleStrategy', 'replication_factor': {factor}}}");
+    format!("ALTER KEYSPACE ks WITH replication = {map}")
 }
 
 pub(crate) fn bound(text: &str, values: &[Value]) -> Query {

@@ -66,10 +66,10 @@ async fn a_wrong_start_ends_with_one_line() {
         (format!("--nodes 1 --listen {used}"), "cannot listen"),
         (node(2, 2), "data of node 1"),
         (node(1, 1), "belongs to the nodes 1,2 .. the nodes 1 of"),
-        (node(1, 3), "belongs to the nodes 1,2 .. the nodes 1,2,3"),
+        (node(1, 3), "belongs to the nodes 1,2 .. the nodes 1,2,3 .. --seed"),
         (node(1, 2) + " --cluster-name other", "belongs to .. \"other\""),
         (node(1, 2) + " --join", "--join"),
-        (node(1, 10), "at most 9"),
+        (node(1, 65), "at most 64"),
     ];
     for (arguments, words) in cases {
         let mut command = Command::new(PROGRAM);

@@ -1,11 +1,14 @@
 //! The directories and the running clusters of the releases.
 
+use std::fs;
+
 use mini_cassandra::Level;
 use mini_cassandra::client::{Connection, Query};
 use quorate_systems::Failure;
 use quorate_systems::releases::{self, Release, Subject, Target};
 
-use crate::kit::{ALL, COLUMNS, QUORUM, insert};
+use crate::disks::{copy, replace};
+use crate::kit::{ALL, COLUMNS, Cassandra, ONE, PROGRAM, QUORUM, eventually, insert};
 
 #[test]
 fn cassandra_opens_stored_directories() {
@@ -15,13 +18,16 @@ fn cassandra_opens_stored_directories() {
 #[test]
 #[ignore = "`cargo xtask compat` builds the release"]
 fn cassandra_opens_released_directories() {
-    releases::reopen::<Ring>(&Release::from_environment().unwrap()).unwrap();
+    let release = Release::from_environment().unwrap();
+    releases::reopen::<Ring>(&release).unwrap();
+    migrate_under_faults(&release);
 }
 
 #[test]
 #[ignore = "`cargo xtask compat` builds the release"]
 fn cassandra_survives_a_rolling_upgrade() {
-    releases::upgrade::<Ring>(&Release::from_environment().unwrap()).unwrap();
+    let notice = "the data of 0.1.1 are migrated once all nodes run this version: upgrade";
+    releases::upgrade_with_pause::<Ring>(&Release::from_environment().unwrap(), notice).unwrap();
 }
 
 #[test]
@@ -30,11 +36,70 @@ fn cassandra_records_missing_directories() {
     releases::record::<Ring>(&Release::from_environment().unwrap()).unwrap();
 }
 
+/// The old replicas differ, one is an old copy, and a new store is lost during the import.
+#[tokio::main(flavor = "current_thread")]
+async fn migrate_under_faults(release: &Release) {
+    let mut cassandra = Cassandra::of_program(&release.program(PROGRAM), 3, "3000", &[]).await;
+    let store = cassandra.cluster.directory(2).join("rows-1-2-3");
+    assert!(cassandra.cluster.stop(2));
+    let snapshot = copy(&store);
+    cassandra.run_only(&[1, 2, 3]).await;
+    cassandra.create("one", 1).await;
+    cassandra.create("two", 2).await;
+    for table in ["one.t", "two.t", "ks.t"] {
+        cassandra.fill(2, ALL, table, (0..1000).collect()).await;
+    }
+    cassandra.run_only(&[3]).await;
+    cassandra.rows(3, ONE, "DELETE FROM ks.t WHERE k = 0").await;
+    cassandra.create_at(3, "lone", 3).await;
+    cassandra.fill(3, ONE, "lone.t", vec![1]).await;
+    let rows = Vec::from_iter((0..2000).map(|row| row.to_string())).join(",");
+    cassandra
+        .rows(3, ONE, &format!("UPDATE lone.t SET v = '' WHERE k = 2 AND c IN ({rows})"))
+        .await;
+    cassandra.run_only(&[]).await;
+    replace(&store, snapshot);
+
+    cassandra.cluster.set_program(PROGRAM);
+    for id in [1, 2] {
+        cassandra.restart(id);
+    }
+    cassandra.try_start(3, &["--max-store-mib", "1"]).unwrap();
+    cassandra.wait_for_report(3, "raise --max-store-mib").await;
+    cassandra.restart(3);
+    cassandra.wait_for_report(1, "rows-1-2-3 at n2 is an old copy").await;
+    cassandra.cluster.kill(2);
+    fs::remove_dir_all(&store).unwrap();
+
+    let directory = cassandra.cluster.directory(2);
+    let unmounted = directory.with_extension("unmounted");
+    fs::rename(&directory, &unmounted).unwrap();
+    cassandra.restart(2);
+    cassandra.wait_for_report(1, "n2 has no data of 0.1.1").await;
+    cassandra.wipe(2);
+    fs::rename(unmounted, directory).unwrap();
+    cassandra.restart(2);
+
+    eventually(async || cassandra.metric(1, "partitions").await > 200).await;
+    cassandra.cluster.kill(1);
+    fs::remove_dir_all(cassandra.cluster.directory(1).join("rows")).unwrap();
+    cassandra.restart(1);
+    cassandra.wait_until_whole().await;
+    for (table, count) in [("one", "1000"), ("two", "1000"), ("ks", "999"), ("lone", "2001")] {
+        assert_eq!(
+            cassandra.rows(1, ONE, &format!("SELECT count(*) FROM {table}.t")).await,
+            [count]
+        );
+    }
+}
+
 struct Ring;
 
 impl Subject for Ring {
-    const PROGRAM: &str = crate::kit::PROGRAM;
+    const PROGRAM: &str = PROGRAM;
     const PACKAGE: &str = env!("CARGO_MANIFEST_DIR");
+    // The scans of 0.1.1 were not in token order.
+    const KEEPS_ORDER: bool = false;
 
     async fn create(target: Target<'_>) -> Result<(), Failure> {
         let factor = target.all.len();

@@ -3,37 +3,61 @@
 use futures::future::join_all;
 use mini_cassandra::client::Query;
 
-use crate::kit::{ALL, COLUMNS, COUNT, Cassandra, ONE, QUORUM, assert_like, eventually, insert};
+use crate::kit::{
+    ALL, COLUMNS, COUNT, Cassandra, ONE, QUORUM, alter, assert_like, eventually, insert,
+};
 
 #[tokio::test]
-async fn the_changes_of_two_oldest_nodes_merge() {
+async fn only_a_majority_changes_the_schema() {
     let mut cassandra = Cassandra::start(3, &[]).await;
-    for side in [&[1, 2][..], &[3]] {
-        cassandra.run_only(side).await;
-        let id = side[0];
-        for text in [
-            format!("CREATE TABLE ks.only{id} (k int PRIMARY KEY)"),
-            "CREATE TABLE ks.equal (k int PRIMARY KEY)".to_owned(),
-            format!("INSERT INTO ks.equal (k) VALUES ({id})"),
-            format!("CREATE TABLE ks.disputed (k int PRIMARY KEY, of{id} int)"),
-            format!("INSERT INTO ks.disputed (k, of{id}) VALUES ({id}, {id})"),
-        ] {
-            cassandra.rows(id, ONE, &text).await;
-        }
+    cassandra.rows(1, ALL, &insert(1, 1, "truncated")).await;
+    let create = format!("CREATE TABLE IF NOT EXISTS ks.new {COLUMNS}");
+    let changes = [&create, "TRUNCATE ks.t", "ALTER TABLE ks.t ADD x int", &alter(2)];
+    cassandra.run_only(&[1, 2]).await;
+    for text in &changes[..3] {
+        cassandra.rows(1, ONE, text).await;
     }
-    cassandra.rows(3, ONE, "DROP TABLE ks.t").await;
+    cassandra.fill(2, QUORUM, "ks.new", (0..50).collect()).await;
+    cassandra.rows(2, QUORUM, "INSERT INTO ks.t (k, c, x) VALUES (2, 2, 7)").await;
+    cassandra.rows(2, ONE, changes[3]).await;
+    assert_like(cassandra.get(1, "/readyz").await, "200 .. the move waits for n3");
+
+    cassandra.run_only(&[3]).await;
+    for text in changes.into_iter().chain(["DROP KEYSPACE ks"]) {
+        assert_like(cassandra.error(3, ONE, text).await, "0x1000");
+    }
 
     cassandra.run_only(&[1, 2, 3]).await;
-    let version = |id| cassandra.rows(id, ONE, "SELECT schema_version FROM system.local");
-    let tables = "SELECT table_name FROM system_schema.tables WHERE keyspace_name = 'ks'";
     for id in 1..=3 {
-        eventually(async || version(id).await == version(id % 3 + 1).await).await;
+        cassandra.wait_for_metric(id, "moving", 0).await;
+        assert_eq!(cassandra.rows(id, ALL, "SELECT count(*) FROM ks.new").await, ["50"]);
+        assert_eq!(cassandra.rows(id, ALL, "SELECT k, x FROM ks.t").await, ["2 7"]);
     }
-    for id in 1..=3 {
-        assert_eq!(cassandra.rows(id, ONE, tables).await, ["disputed", "equal", "only1", "only3"]);
-        assert_eq!(cassandra.rows(id, ALL, "SELECT count(*) FROM ks.equal").await, ["2"]);
-        assert_eq!(cassandra.rows(id, ALL, "SELECT of1 FROM ks.disputed").await, ["1"]);
+    // n3 has written nothing to the table that was truncated.
+    assert_eq!(cassandra.metric(3, "lost_writes").await, 0);
+}
+
+#[tokio::test]
+async fn a_lone_node_reports_its_writes_to_a_table_that_was_dropped_meanwhile() {
+    let mut cassandra = Cassandra::start(3, &[]).await;
+    cassandra.create("kept", 3).await;
+    cassandra.cluster.kill(3);
+    cassandra.wait_for_rows(1, ONE, "DROP TABLE IF EXISTS ks.t", &[]).await;
+    cassandra.create("ks", 3).await;
+
+    cassandra.run_only(&[3]).await;
+    assert_like(cassandra.get(3, "/readyz").await, "200 .. no majority confirms the schema");
+    for table in ["ks.t", "kept.t"] {
+        cassandra.fill(3, ONE, table, (0..50).collect()).await;
     }
+
+    cassandra.run_only(&[1, 2, 3]).await;
+    cassandra.wait_for_report(3, "ks.t was dropped or truncated").await;
+    assert_like(cassandra.get(3, "/readyz").await, "200 .. writes were lost");
+    let report = std::fs::read_to_string(cassandra.cluster.directory(3).join("lost-writes.txt"));
+    assert_eq!(report.unwrap().lines().count(), 1);
+    assert_eq!(cassandra.rows(1, ALL, COUNT).await, ["0"]);
+    assert_eq!(cassandra.rows(1, ALL, "SELECT count(*) FROM kept.t").await, ["50"]);
 }
 
 #[tokio::test]

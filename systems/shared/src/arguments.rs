@@ -42,7 +42,12 @@ pub struct Arguments {
     pub(crate) child: bool,
 }
 
-fn parse_id(text: &str) -> Result<NodeId, &'static str> {
+/// Reads the id of a node.
+///
+/// # Errors
+///
+/// If `text` is no hexadecimal number above 0.
+pub fn parse_id(text: &str) -> Result<NodeId, &'static str> {
     match u64::from_str_radix(text.trim(), 16) {
         Ok(id) if id > 0 => Ok(NodeId(id)),
         _ => Err("an id is a hexadecimal number above 0, such as 1 or 8e9e05c52164694d"),

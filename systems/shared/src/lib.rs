@@ -13,9 +13,10 @@ mod listener;
 mod probes;
 mod program;
 mod readiness;
+mod recovery;
 pub mod releases;
 
-pub use arguments::Arguments;
+pub use arguments::{Arguments, parse_id};
 pub use blocking::run_blocking;
 pub use buffers::{Buffers, Charge};
 pub use cluster::Cluster;
@@ -29,3 +30,4 @@ pub use program::{Failure, Interrupt, report, run, run_on, say, with_causes};
 pub use quorate_harness::Ports;
 pub use quorate_wal::DirectoryLock;
 pub use readiness::report_readiness;
+pub use recovery::check_recovery;

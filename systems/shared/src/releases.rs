@@ -12,7 +12,7 @@ pub use self::release::Release;
 pub use self::stored::Stored;
 use self::subject::{Nodes, insist};
 pub use self::subject::{Subject, Target};
-pub use self::upgrade::upgrade;
+pub use self::upgrade::{upgrade, upgrade_with_pause};
 use crate::{Cluster, Failure, Ports};
 
 /// Opens the stored directory of each release with today's program.

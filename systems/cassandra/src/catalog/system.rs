@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::schema::{Column, Layout, Options, Origin, Table, TableId};
+use crate::schema::{Column, Layout, Options, Table, TableId};
 use crate::value::Type;
 
 pub(crate) fn is_system(keyspace: &str) -> bool {
@@ -16,7 +16,7 @@ pub(super) fn tables() -> Vec<Table> {
     let of_schema = |name, clustering_key: &str, regular| {
         table("system_schema", name, &format!("keyspace_name {clustering_key}"), regular)
     };
-    vec![
+    let mut tables = vec![
         table("system", "local", "key", &format!("{node} {local}")),
         table("system", "peers", "peer", &format!("{node} preferred_ip")),
         table("system", "endpoints", "keyspace_name key", "replicas token"),
@@ -29,7 +29,11 @@ pub(super) fn tables() -> Vec<Table> {
         of_schema("triggers", "table_name trigger_name", "options"),
         of_schema("indexes", "table_name index_name", "kind options"),
         of_schema("views", "view_name", "base_table_name"),
-    ]
+    ];
+    for (table, id) in tables.iter_mut().zip(TableId::FIRST_SYSTEM.0..) {
+        table.id = TableId(id);
+    }
+    tables
 }
 
 /// The first column of `primary_key` is the partition key.
@@ -43,7 +47,7 @@ fn table(keyspace: &str, name: &str, primary_key: &str, regular: &str) -> Table 
     regular.sort();
     let layout = Layout { partition_key, clustering_key, regular, options: Options::default() };
     Table {
-        id: TableId::new(Origin::new(keyspace, 0), Origin::new(name, 0), name.as_bytes()),
+        id: TableId::FIRST_SYSTEM,
         keyspace: keyspace.to_owned(),
         name: name.to_owned(),
         factor: 1,
@@ -61,11 +65,11 @@ fn column_type(table: &str, column: &str) -> Type {
         "default_time_to_live" | "gc_grace_seconds" | "position" => Type::Int,
         "token" => Type::Bigint,
         "durable_writes" => Type::Boolean,
-        "flags" | "tokens" => Type::TextSet,
-        "options" | "replication" => Type::TextMap,
-        "replicas" => Type::List(Type::Inet.into()),
+        "flags" | "tokens" => Type::Set(Type::Text.into()).frozen(),
+        "options" | "replication" => Type::Map(Type::Text.into(), Type::Text.into()).frozen(),
+        "replicas" => Type::List(Type::Inet.into()).frozen(),
         "argument_names" | "argument_types" | "field_names" | "field_types" => {
-            Type::List(Type::Text.into())
+            Type::List(Type::Text.into()).frozen()
         }
         _ => Type::Text,
     }

@@ -1,78 +1,128 @@
-//! The other nodes, as gossip shows them. This view is advice: no quorum depends on it.
+//! The other nodes: gossip finds their ports, and a phi-accrual detector judges their heartbeats.
+//!
+//! Liveness is advice: no quorum depends on it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_core::NodeId;
-use quorate_membership::Member;
-use quorate_replication::Copies;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use quorate_core::{NodeId, Timer as _};
+use quorate_membership::{FailureDetector, PhiAccrual};
 use quorate_transport::{Tokio, rpc};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Node, TICK};
-use crate::call::Card;
-use crate::packed::{pack, unpack};
+use crate::call::{Call, Card, Contact, Miss, Outcome};
+use crate::metadata::{Metadata, Phase};
+use crate::packed::unpack;
 use crate::protocol::Event;
-use crate::ring::StoreId;
 
+/// One run of another node, which need not be a member.
 pub(super) struct Peer {
-    card: Card,
+    run: u64,
+    forward_address: SocketAddr,
     pub(super) client: rpc::Client,
+    card: Option<Card>,
+    detector: FailureDetector,
+    /// The last verdict of the detector.
+    is_heard: bool,
+    /// Whether the two stores may exchange messages.
+    is_linked: bool,
+    /// Whether the peer's metadata has another history. Its table ids mean other tables.
+    pub(super) has_conflict: bool,
 }
 
 impl Node {
-    /// A closed connection shows a crash sooner than gossip does.
+    /// A closed connection shows a crash sooner than the detector does.
     pub(crate) fn is_up(&self, id: NodeId) -> bool {
-        id == self.id || (self.peers.read().contains_key(&id) && self.links().tcp.is_connected(id))
+        id == self.id || (self.is_heard(id) && self.links.tcp.is_connected(id))
+    }
+
+    /// Returns whether the node is up, and its store counts for consistency levels.
+    pub(crate) fn is_available(&self, id: NodeId) -> bool {
+        if id == self.id {
+            return self.replica.is_complete();
+        }
+        self.is_up(id) && self.read_card(id, |card| card.is_complete) == Some(true)
     }
 
     pub(crate) fn has_full_disk(&self, id: NodeId) -> bool {
         if id == self.id {
-            return self.replicas.values().any(|replica| replica.log.is_full());
+            return self.replica.log.is_full();
         }
-        self.peers.read().get(&id).is_some_and(|peer| peer.card.has_full_disk)
-    }
-
-    pub(crate) fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
-        self.addresses.read().get(&id).copied()
+        self.read_card(id, |card| card.has_full_disk) == Some(true)
     }
 
     pub(crate) fn live_peers(&self) -> Vec<NodeId> {
-        self.ring.nodes().filter(|id| *id != self.id && self.is_up(*id)).collect()
+        self.heard_peers().into_iter().filter(|id| self.links.tcp.is_connected(*id)).collect()
     }
 
-    /// Returns the replicas that are up and complete.
-    pub(super) fn available_replicas(&self, store: StoreId) -> Vec<NodeId> {
-        let is_complete = |id| {
-            if id == self.id {
-                return self.replicas[&store].is_complete();
+    /// Returns the members that are down, and for which a move would wait.
+    pub(crate) fn down_members(&self, metadata: &Metadata) -> Vec<NodeId> {
+        metadata.members_that(Phase::is_alive).into_iter().filter(|id| !self.is_up(*id)).collect()
+    }
+
+    pub(crate) fn read_card<T>(&self, id: NodeId, read: impl FnOnce(&Card) -> T) -> Option<T> {
+        self.peers.read().get(&id)?.card.as_ref().map(read)
+    }
+
+    /// Returns whether the node answers heartbeats. It may be no member, or lack the metadata.
+    pub(super) fn is_heard(&self, id: NodeId) -> bool {
+        id == self.id || self.peers.read().get(&id).is_some_and(|peer| peer.is_heard)
+    }
+
+    pub(super) fn heard_peers(&self) -> Vec<NodeId> {
+        let peers = self.peers.read();
+        peers.iter().filter(|(_, it)| it.is_heard && !it.has_conflict).map(|(id, _)| *id).collect()
+    }
+
+    pub(super) fn conflicting_peers(&self) -> Vec<NodeId> {
+        let peers = self.peers.read();
+        peers.iter().filter(|(_, it)| it.is_heard && it.has_conflict).map(|(id, _)| *id).collect()
+    }
+
+    /// Sends a heartbeat in each interval, and at once if the own card has changed.
+    pub(super) async fn send_heartbeats(&self) {
+        let mut calls = FuturesUnordered::new();
+        let mut due_at = Instant::now();
+        let mut sent_sequence = 0;
+        loop {
+            self.read_gossip();
+            self.update_links();
+
+            let sequence = self.own_card().sequence;
+            let is_due = Instant::now() >= due_at || sequence != sent_sequence;
+            if is_due {
+                due_at = Instant::now() + self.options.gossip_interval;
+                sent_sequence = sequence;
             }
-            self.peers.read().get(&id).is_some_and(|peer| !peer.card.refilling.contains(&store))
-        };
-        let mut replicas = self.ring.replicas(store);
-        replicas.retain(|id| self.is_up(*id) && is_complete(*id));
-        replicas
+            for (id, peer) in self.peers.read().iter() {
+                let is_new = peer.detector.suspect_at().is_none();
+                if is_due || is_new {
+                    calls.push(self.exchange_cards(*id));
+                }
+            }
+
+            let answering = async {
+                while calls.next().await.is_some() {}
+                std::future::pending::<()>().await;
+            };
+            _ = timeout(TICK, answering).await;
+        }
     }
 
-    pub(super) fn knows(&self, id: NodeId, card: &Card) -> bool {
-        self.is_up(id) && self.peers.read().get(&id).is_some_and(|peer| peer.card == *card)
-    }
-
-    pub(super) async fn follow_gossip(&self) {
-        let mut known_members = Vec::new();
+    /// Tells the operator and the drivers about members that go down or come back.
+    pub(super) async fn announce_liveness(&self) {
         let mut were_up = BTreeSet::new();
         let mut have_failed = BTreeSet::new();
         loop {
-            self.publish_card();
-            let members = self.gossip.members();
-            if members != known_members {
-                self.read_cards(&members);
-                known_members = members;
-            }
+            sleep(TICK).await;
+            let Ok(metadata) = self.metadata() else { continue };
             let are_up: BTreeSet<NodeId> = self.live_peers().into_iter().collect();
             for &id in are_up.symmetric_difference(&were_up) {
+                let Some(member) = metadata.members.get(&id) else { continue };
                 let is_up = are_up.contains(&id);
                 if !is_up {
                     have_failed.insert(id);
@@ -80,81 +130,114 @@ impl Node {
                 } else if have_failed.contains(&id) {
                     self.report(format_args!("{id} is up"));
                 }
-                if let Some(address) = self.address_of(id) {
-                    self.announce(Event::Status { address, is_up });
+                if member.phase.is_in_ring() {
+                    self.announce(Event::Status { address: member.addresses.clients, is_up });
                 }
             }
             were_up = are_up;
-            sleep(TICK).await;
         }
     }
 
-    /// Keeps the own address beside the schema. Drivers need all nodes to compute the ring, and
-    /// gossip tells a restarted node nothing about those that are down.
-    pub(super) async fn store_address(&self) {
-        let address = self.address;
-        let value = move |_: &[Bytes]| Ok(Some(pack(&address)));
-        while self.schema_replica().update(address_key(self.id), Copies::One, value).await.is_err()
-        {
-            sleep(TICK).await;
+    /// Returns the card of `id`. Only answers count as heartbeats, as they prove both directions.
+    pub(super) async fn exchange_cards(&self, id: NodeId) -> Outcome<Card> {
+        let call = Call::Heartbeat(Box::new(self.own_card()));
+        let card: Card = self.call_peer(id, call, self.acceptable_pause()).await?;
+        self.note_card(id, card.clone())?;
+        if let Some(peer) = self.peers.write().get_mut(&id) {
+            peer.detector.heartbeat(Tokio.now());
+            peer.is_heard = true;
         }
+        Ok(card)
     }
 
-    pub(super) async fn load_addresses(&self) {
-        for id in self.ring.nodes() {
-            if self.address_of(id).is_some() {
-                continue;
-            }
-            let stored = self.schema_replica().inspect(move |store| store.peek(&address_key(id)));
-            let address = stored.await.ok().and_then(|found| unpack(found.value()?));
-            // Gossip may have brought a newer address meanwhile.
-            if let Some(address) = address.filter(|_| self.address_of(id).is_none()) {
-                self.learn_address(id, address);
-            }
+    /// Fails for a run that gossip has not shown yet, because the link of the former one may exist.
+    pub(super) fn note_card(&self, id: NodeId, card: Card) -> Outcome<()> {
+        let mut peers = self.peers.write();
+        let peer = peers.get_mut(&id).filter(|peer| peer.run == card.run).ok_or(Miss::Absent)?;
+        if peer.card.as_ref().is_none_or(|known| card.sequence > known.sequence) {
+            peer.card = Some(card);
         }
+        Ok(())
     }
 
-    /// Returns the present card of this node.
-    pub(super) fn publish_card(&self) -> Card {
+    pub(super) fn own_card(&self) -> Card {
         let mut card = self.card.lock();
-        let former = card.clone();
-        card.has_full_disk = self.has_full_disk(self.id);
-        // A complete store refills again if it turns out to be an old copy.
-        let refilling = self.replicas.iter().filter(|(_, replica)| !replica.is_complete());
-        card.refilling = refilling.map(|(store, _)| *store).collect();
-        if *card != former {
-            self.gossip.set_metadata(pack(&*card)).expect("a new node has a larger card");
+        let present = Card {
+            version: self.metadata().ok().map(|metadata| metadata.lineage.head),
+            schema_version: self.catalog().ok().map(|catalog| catalog.version),
+            live_peers: self.live_peers().into_iter().collect(),
+            is_complete: self.replica.is_complete(),
+            has_full_disk: self.has_full_disk(self.id),
+            ..*card
+        };
+        if present != *card {
+            *card = Card { sequence: card.sequence + 1, ..present };
         }
         card.clone()
     }
 
-    fn read_cards(&self, members: &[Member]) {
-        let mut peers = BTreeMap::new();
-        for member in members.iter().filter(|member| member.node != self.id) {
-            let Some(card) = unpack::<Card>(&member.metadata) else { continue };
-            self.learn_address(member.node, card.address);
-            let client = match self.peers.read().get(&member.node) {
-                Some(known) if known.card.run == card.run => known.client.clone(),
-                _ => {
-                    let address = SocketAddr::new(member.address.ip(), card.forward_port);
-                    rpc::Client::with_config(Tokio, address, rpc_config(card.run))
-                }
-            };
-            peers.insert(member.node, Peer { card, client });
+    /// Connects the store with exactly the members whose metadata has the same history.
+    pub(super) fn update_links(&self) {
+        let Ok(metadata) = self.metadata() else { return };
+        let is_member = |id| metadata.phase(id).is_some_and(Phase::is_alive);
+        for (&id, peer) in self.peers.write().iter_mut() {
+            let Some(version) = peer.card.as_ref().and_then(|card| card.version) else { continue };
+            peer.has_conflict |= metadata.lineage.conflicts_with(version);
+
+            let may_link = is_member(self.id) && is_member(id) && !peer.has_conflict;
+            if may_link && !peer.is_linked {
+                self.links.tcp.set_peer(id, peer.forward_address);
+            } else if !may_link && peer.is_linked {
+                self.links.tcp.remove_peer(id);
+            }
+            peer.is_linked = may_link;
         }
-        *self.peers.write() = peers;
     }
 
-    fn learn_address(&self, id: NodeId, address: SocketAddr) {
-        let former = self.addresses.write().insert(id, address);
-        if former == Some(address) {
-            return;
+    /// Returns the silence that the detector tolerates, beyond the usual delays of heartbeats.
+    pub(super) fn acceptable_pause(&self) -> Duration {
+        self.options.gossip_interval * TOLERATED_HEARTBEATS
+    }
+
+    fn read_gossip(&self) {
+        let members = self.gossip.members();
+        let mut peers = self.peers.write();
+        for member in members.iter().filter(|member| member.node != self.id) {
+            let Some(contact) = unpack::<Contact>(&member.metadata) else { continue };
+            if peers.get(&member.node).is_none_or(|peer| peer.run != contact.run) {
+                self.links.tcp.remove_peer(member.node);
+                let address = SocketAddr::new(member.address.ip(), contact.forward_port);
+                peers.insert(member.node, self.new_peer(address, contact.run));
+            }
         }
-        if address.port() != self.address.port() || address.ip() == self.address.ip() {
-            let rule = "--listen needs the same port and another IP address at each node";
-            self.report(format_args!("drivers will not find {id} at {address}: {rule}"));
+
+        let now = Tokio.now();
+        peers.retain(|id, peer| {
+            peer.is_heard &= peer.detector.is_available(now);
+            let stays = peer.is_heard || members.iter().any(|member| member.node == *id);
+            if !stays {
+                self.links.tcp.remove_peer(*id);
+            }
+            stays
+        });
+    }
+
+    fn new_peer(&self, forward_address: SocketAddr, run: u64) -> Peer {
+        let settings = PhiAccrual {
+            first_estimate: self.options.gossip_interval,
+            acceptable_pause: self.acceptable_pause(),
+            ..PhiAccrual::default()
+        };
+        Peer {
+            run,
+            forward_address,
+            client: rpc::Client::with_config(self.dialer.clone(), forward_address, rpc_config(run)),
+            card: None,
+            detector: FailureDetector::phi(settings).expect("the interval is at most an hour"),
+            is_heard: false,
+            is_linked: false,
+            has_conflict: false,
         }
-        self.announce(Event::NewNode(address));
     }
 }
 
@@ -167,12 +250,11 @@ pub(super) fn rpc_config(run: u64) -> rpc::Config {
     config
 }
 
-fn address_key(id: NodeId) -> Bytes {
-    format!("address of {id}").into()
-}
-
 pub(super) const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// Room for the rows of a partition that each node has filled on its own.
+/// 3 s by default, which covers the pauses of a busy machine.
+const TOLERATED_HEARTBEATS: u32 = 12;
+
+/// Room for the largest write.
 const CALL_BYTES_MAX: usize = 32 << 20;
 const CALLS_MAX: usize = 8192;

@@ -1,34 +1,45 @@
-//! The life of a node: its ports, its stores and its tasks.
+//! The life of a node: its ports, its store and its tasks.
+//!
+//! | port | carries |
+//! |---|---|
+//! | `--listen` | drivers, tools, and the first request of a joining node |
+//! | `--peers` | Raft over TCP, and gossip over UDP |
+//! | `--forward-port` | the messages of the store, forwarded requests, and heartbeats |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::join_all;
 use parking_lot::{Mutex, RwLock};
+use quorate_core::NodeId;
 use quorate_membership::Cluster;
 use quorate_partitioning::CassandraMurmur3;
-use quorate_systems::{Buffers, Failure, Site, accept, read_or_create, serve_probes, with_causes};
+use quorate_systems::{Buffers, Failure, Site, accept, serve_probes, with_causes};
+use quorate_transport::rpc;
 use quorate_transport::tcp::{self, Tcp};
-use quorate_transport::{Multiplexer, Tokio, rpc};
 use tokio::sync::{Semaphore, broadcast, watch};
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use super::Node;
+use super::following::View;
+use super::lost_writes::LostWrites;
 use super::peers::{REDIAL_PAUSE_MAX, rpc_config};
+use super::{Node, administration};
 use crate::arguments::Options;
-use crate::call::{Card, Miss};
+use crate::call::{Card, Contact};
 use crate::clock::next_timestamp;
-use crate::connection;
+use crate::consensus::{Consensus, raft_config};
+use crate::directory::Identity;
 use crate::faults::{self, Links};
+use crate::forward_port::ForwardPort;
 use crate::http::Probed;
+use crate::origin::Origin;
 use crate::packed::pack;
 use crate::replica::{Opened, store_config};
-use crate::ring::{Ring, StoreId};
-use crate::uuid::{Uuid, random};
+use crate::uuid::random;
 
 pub(crate) struct Running {
     pub(crate) node: Arc<Node>,
@@ -37,174 +48,169 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    pub(crate) async fn start(mut site: Site, options: Options) -> Result<Self, Failure> {
-        let id = site.config.node;
+    pub(crate) async fn start(
+        mut site: Site,
+        origin: Origin,
+        options: Options,
+    ) -> Result<Self, Failure> {
         let http_port = site.take_http_port()?;
-        let identity = pin_cluster(&site, &options)?;
-        let ring = Ring::new(&site.config.peers.keys().copied().collect());
-        let stores = open_stores(&site, &ring, &options).await?;
-        let (network, routing) = Multiplexer::new(Links::new(connect(&site, identity)?));
+        let store = open_store(&site, &origin.identity, &options).await?;
+        let address = SocketAddr::new(site.peer_address()?.ip(), options.forward_port.unwrap_or(0));
+        let (port, routing) = ForwardPort::open(address)
+            .map_err(|error| format!("cannot listen at {address}: {error}"))?;
 
-        let slot = Arc::default();
-        let run = random();
-        let forwarding = listen_for_calls(&site, &options, run, Arc::clone(&slot))?;
-        let address = client_address(&site)?;
-        let mut refilling: BTreeSet<StoreId> = stores.keys().copied().collect();
-        refilling.retain(|store| !stores[store].replica.is_complete());
-        let forward_port = forwarding.address().port();
-        let card = Card { address, forward_port, run, refilling, has_full_disk: false };
-        let node = Arc::new(Node {
-            id,
-            address,
-            gossip: join_gossip(&site, &options, identity, &card)?,
-            options,
-            ring,
-            replicas: stores.iter().map(|(id, it)| (*id, Arc::clone(&it.replica))).collect(),
-            events: broadcast::Sender::new(EVENTS_MAX),
-            prepared: Mutex::default(),
-            buffers: Buffers::default(),
-            counters: Mutex::default(),
-            scans: Semaphore::new(SCANS_MAX),
-            network,
-            card: Mutex::new(card),
-            peers: RwLock::default(),
-            addresses: RwLock::new([(id, address)].into()),
-            catalog: RwLock::default(),
-            schema_turn: tokio::sync::Mutex::default(),
-            is_serving: watch::Sender::new(false),
-        });
-        slot.get_or_init(|| Arc::clone(&node));
+        let node = Arc::new(assemble(&site, origin, options, &store, &port).await?);
+        node.update_seeds();
+        let forwarding = listen_for_calls(Arc::clone(&node), port)?;
 
         let mut tasks = JoinSet::new();
         if node.options.faults {
             tasks.spawn(faults::follow_files(Arc::clone(&node), site.config.data));
         }
-        for (store, opened) in stores {
-            tasks.spawn(opened.run(node.network.open(store.channel())));
-        }
+        tasks.spawn(store.run(node.links.clone()));
         tasks.spawn(routing.map(Ok));
-        tasks.spawn(maintain(Arc::clone(&node)).map(Ok));
+        tasks.spawn(maintain(Arc::clone(&node)));
         if let Some(port) = http_port {
             tasks.spawn(serve_probes(port, Probed(Arc::clone(&node))).map(Ok));
         }
         let shared = Arc::clone(&node);
-        let serve = move |stream| connection::serve(Arc::clone(&shared), stream);
+        let serve = move |stream| administration::serve(Arc::clone(&shared), stream);
         tasks.spawn(accept(site.listener, serve).map(Ok));
         Ok(Self { node, tasks, forwarding })
     }
 
-    /// Waits until a task ends, which none does in a healthy node.
-    pub(crate) async fn failure(&mut self) -> Failure {
+    /// Waits until the node has left its cluster, or has failed.
+    pub(crate) async fn ended(&mut self) -> Result<(), Failure> {
         let reason = match self.tasks.join_next().await {
             Some(Ok(Err(failure))) => with_causes(&*failure),
             Some(Err(panic)) => panic.to_string(),
+            Some(Ok(Ok(()))) if self.node.is_gone() => return Ok(()),
             Some(Ok(Ok(()))) | None => "the network has closed".to_owned(),
         };
-        format!("{}: {reason}", self.node.id).into()
+        Err(format!("{}: {reason}", self.node.id).into())
     }
 
     pub(crate) async fn stop(mut self) {
         drop(self.forwarding);
         self.tasks.shutdown().await;
-        self.node.links().tcp.close();
-        let closing = join_all(self.node.replicas.values().map(|replica| replica.close()));
+        self.node.links.tcp.close();
+        let raft = self.node.consensus.raft();
+        let closing = async { tokio::join!(self.node.replica.close(), raft.stop()) };
         // A disk that hangs must not keep the process from ending.
         _ = timeout(CLOSING_MAX, closing).await;
     }
 }
 
-async fn maintain(node: Arc<Node>) {
-    tokio::join!(
-        node.follow_gossip(),
-        node.follow_schema(),
-        node.store_address(),
-        node.begin_serving(),
-        node.report_problems(),
-        node.keep_sweeping(),
-    );
-}
-
-/// Returns the identity of the cluster. With other ids, keys would belong to other stores.
-fn pin_cluster(site: &Site, options: &Options) -> Result<Uuid, Failure> {
-    let ids: Vec<_> = site.config.peers.keys().map(|id| format!("{:x}", id.0)).collect();
-    let wanted = format!("the nodes {} of {:?}", ids.join(","), options.cluster_name);
-    let found = read_or_create(&site.config.data, "CLUSTER", || Ok(format!("{wanted}\n")))?;
-    let found = found.trim();
-    if found != wanted {
-        let data = site.config.data.display();
-        let given = format!("--peers and --cluster-name give {wanted}");
-        return Err(format!("{data} belongs to {found}, but {given}").into());
-    }
-    Ok(Uuid::digest(wanted.as_bytes()))
-}
-
-async fn open_stores(
-    site: &Site,
-    ring: &Ring,
-    options: &Options,
-) -> Result<BTreeMap<StoreId, Opened>, Failure> {
-    let mut stores = BTreeMap::new();
-    for store in ring.stores_at(site.config.node) {
-        let config = store_config(site.config.node, ring.replicas(store), options);
-        let name = ring.name_of(store);
-        let data = site.config.data.clone();
-        let options = options.clone();
-        let opening = spawn_blocking(move || Opened::new(&data, name, config, &options));
-        stores.insert(store, opening.await??);
-    }
-    Ok(stores)
-}
-
-fn connect(site: &Site, identity: Uuid) -> Result<Tcp, Failure> {
-    let epoch = (next_timestamp().unsigned_abs() / 1000) << 16;
-    let listen = site.peer_address()?;
-    let mut config = tcp::Config::new(site.config.node, listen, BTreeMap::new(), epoch);
-    config.cluster = CassandraMurmur3::token(&identity.0).cast_unsigned();
-    config.max_backoff = REDIAL_PAUSE_MAX;
-    let tcp = Tcp::start(Tokio, config)?;
-    for (id, address) in &site.config.peers {
-        tcp.try_set_peer(*id, address)?;
-    }
-    Ok(tcp)
-}
-
-/// The node fills `slot` later, because its card needs the port of this server.
-fn listen_for_calls(
-    site: &Site,
-    options: &Options,
-    run: u64,
-    slot: Arc<OnceLock<Arc<Node>>>,
-) -> Result<rpc::Server, Failure> {
-    let service = move |request: rpc::Request| {
-        let node = slot.get().cloned();
-        async move {
-            pack(&match node {
-                Some(node) => node.answer_peer(request.body).await,
-                None => Err(Miss::Absent),
-            })
-        }
+/// Succeeds once the node has left its cluster.
+async fn maintain(node: Arc<Node>) -> Result<(), Failure> {
+    let endless = async {
+        tokio::join!(
+            node.send_heartbeats(),
+            node.announce_liveness(),
+            node.consensus.follow_status(),
+            node.follow_peers(),
+            node.keep_installing(),
+            node.keep_steering(),
+            node.keep_reviewing_writes(),
+            node.report_problems(),
+            node.keep_sweeping(),
+            node.keep_replaying(),
+        );
     };
-    let address = SocketAddr::new(site.peer_address()?.ip(), options.forward_port.unwrap_or(0));
-    Ok(rpc::Server::with_config(Tokio, address, service, rpc_config(run))?)
+    let fallible = async {
+        tokio::try_join!(node.begin_serving(), node.follow_raft(), node.consensus.supervise())?;
+        pending().await
+    };
+
+    tokio::select! {
+        () = Box::pin(endless) => {}
+        failed = Box::pin(fallible) => return failed,
+        () = node.wait_for_departure() => {}
+    }
+    node.report("this node was removed; to join again, it needs a new --id and an empty directory");
+    node.report_stranded_writes().await;
+    Ok(())
 }
 
-fn client_address(site: &Site) -> Result<SocketAddr, Failure> {
-    let mut address = site.listener.local_addr()?;
-    if address.ip().is_unspecified() {
-        address.set_ip(site.peer_address()?.ip());
-    }
-    Ok(address)
+async fn open_store(
+    site: &Site,
+    identity: &Identity,
+    options: &Options,
+) -> Result<Opened, Failure> {
+    let mut config = store_config(site.config.node, identity.founders.clone(), options);
+    // An emptied founder must not take the founders for the present members.
+    config.is_joining = true;
+    let data = site.config.data.clone();
+    let options = options.clone();
+    spawn_blocking(move || Opened::new(&data, config, &options)).await?
+}
+
+async fn assemble(
+    site: &Site,
+    origin: Origin,
+    options: Options,
+    store: &Opened,
+    port: &ForwardPort,
+) -> Result<Node, Failure> {
+    let Origin { identity, own, metadata } = origin;
+    let contact = Contact { forward_port: port.address.port(), run: random() };
+    let config = raft_config(&site.config, &options, metadata.as_deref());
+    Ok(Node {
+        id: own.id,
+        address: own.addresses.clients,
+        replica: Arc::clone(&store.replica),
+        lost_writes: LostWrites::load(&site.config.data)?,
+        consensus: Consensus::start(config).await?,
+        links: Links::new(connect(own.id, &identity, port)?),
+        gossip: join_gossip(site, &options, &identity, contact)?,
+        options,
+        events: broadcast::Sender::new(EVENTS_MAX),
+        prepared: Mutex::default(),
+        buffers: Buffers::default(),
+        counters: Mutex::default(),
+        scans: Semaphore::new(SCANS_MAX),
+        data: site.config.data.clone(),
+        identity,
+        own,
+        dialer: port.calls.clone(),
+        card: Mutex::new(Card { run: contact.run, ..Card::default() }),
+        peers: RwLock::default(),
+        view: RwLock::new(metadata.map(View::new)),
+        saved_version: tokio::sync::Mutex::default(),
+        confirmed_until: Mutex::new(Instant::now()),
+        amending_turn: tokio::sync::Mutex::default(),
+        founder: OnceLock::new(),
+        obstacle: Mutex::default(),
+        is_serving: watch::Sender::new(false),
+    })
+}
+
+fn connect(id: NodeId, identity: &Identity, port: &ForwardPort) -> Result<Tcp, Failure> {
+    let epoch = (next_timestamp().unsigned_abs() / 1000) << 16;
+    let mut config = tcp::Config::new(id, port.address, BTreeMap::new(), epoch);
+    config.cluster = CassandraMurmur3::token(&identity.key().0).cast_unsigned();
+    config.max_backoff = REDIAL_PAUSE_MAX;
+    Ok(Tcp::start(port.store.clone(), config)?)
+}
+
+fn listen_for_calls(node: Arc<Node>, port: ForwardPort) -> Result<rpc::Server, Failure> {
+    let config = rpc_config(node.own_card().run);
+    let service = move |request: rpc::Request| {
+        let node = Arc::clone(&node);
+        async move { node.answer_peer(request.body).await }
+    };
+    Ok(rpc::Server::with_config(port.calls, port.address, service, config)?)
 }
 
 fn join_gossip(
     site: &Site,
     options: &Options,
-    identity: Uuid,
-    card: &Card,
+    identity: &Identity,
+    contact: Contact,
 ) -> Result<Cluster, Failure> {
     let mut config = quorate_membership::Config::new(site.config.node, site.peer_address()?);
-    config.key = identity.0;
-    config.metadata = pack(card);
+    config.key = identity.key().0;
+    config.metadata = pack(&contact);
     config.probe_interval = options.gossip_interval;
     let seeds: Vec<&str> = site.config.peers.values().map(String::as_str).collect();
     Ok(Cluster::start(config, &seeds.join(","))?)

@@ -1,21 +1,24 @@
 //! Restores a replica from its log, and runs it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use bytes::Bytes;
 use quorate_core::{NodeId, Storage as _, Timer as _, Transport};
-use quorate_replication::leaderless::{Condition, Config, Store};
+use quorate_replication::Copies;
+use quorate_replication::leaderless::{Condition, Config, Layout, Record, Store};
 use quorate_systems::{Failure, report, with_causes};
 use quorate_transport::{Host, Tokio, drive};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::log::{Log, REMEDY, corrupt};
 use super::{Replica, Replies};
 use crate::arguments::Options;
-use crate::partition::PARTITION_BYTES_MAX;
+use crate::directory::ROWS;
+use crate::partition::VALUE_BYTES_MAX;
 use crate::uuid::random;
 
 /// A replica that does not run yet.
@@ -24,38 +27,45 @@ pub(crate) struct Opened {
     host: Host<Store, Replies>,
 }
 
-pub(crate) fn store_config(id: NodeId, replicas: Vec<NodeId>, options: &Options) -> Config {
-    let mut config = Config::new(id, replicas);
+pub(crate) fn store_config(id: NodeId, founders: BTreeSet<NodeId>, options: &Options) -> Config {
+    let mut config = Config::new(id, founders);
     config.request_timeout = options.request_timeout;
     config.tombstone_age = options.sweep_interval;
-    config.max_store_bytes = u64::from(options.max_store_mib) << 20;
+    // The replica enforces --max-store-mib itself, because deletions must pass.
+    config.max_store_bytes = u64::MAX;
     // Room for the merge of full siblings.
-    config.max_value_bytes = 4 * PARTITION_BYTES_MAX;
+    config.max_value_bytes = 4 * VALUE_BYTES_MAX;
     // Each write replaces all siblings at its replica, so it never meets this limit.
     config.max_siblings = 16;
     config.has_lost_records = options.accept_lost_records;
     config
 }
 
+/// Reads the store in the directory `name` of `data` without running it, and blocks.
+pub(crate) fn read_store(
+    data: &Path,
+    name: &str,
+    config: Config,
+    options: &Options,
+    inspect: impl FnMut(&Record),
+) -> Result<Store, Failure> {
+    let store = Log::open(data, name, options).and_then(|log| restore(&log, config, inspect));
+    store.map_err(|failure| located(&data.join(name), &failure))
+}
+
 impl Opened {
-    /// Reads the whole log in the directory `name` of `data`, and blocks.
-    pub(crate) fn new(
-        data: &Path,
-        name: String,
-        config: Config,
-        options: &Options,
-    ) -> Result<Self, Failure> {
-        let locate = |failure| located(&data.join(&name), &failure);
-        let log = Log::open(data, &name, options).map_err(locate)?;
-        let store = restore(&log, config).map_err(locate)?;
-        let status = Mutex::new(store.status());
+    /// Reads the whole log, and blocks.
+    pub(crate) fn new(data: &Path, config: Config, options: &Options) -> Result<Self, Failure> {
+        let locate = |failure| located(&data.join(ROWS), &failure);
+        let log = Log::open(data, ROWS, options).map_err(locate)?;
+        let store = restore(&log, config, |_| {}).map_err(locate)?;
+        let status = store.status();
         let (host, handle) = Host::new(store, Replies::default(), COMMANDS_MAX);
-        let timeout = options.request_timeout;
-        let replica = Replica { name, log, handle, timeout, status, queues: Mutex::default() };
+        let replica = Replica::new(log, handle, status, options);
         Ok(Self { replica: Arc::new(replica), host })
     }
 
-    /// Ends if the disk fails, or if release 0.1.1 has marked the log as an old copy.
+    /// Ends if the disk fails, or if the log is marked as an old copy.
     pub(crate) async fn run(self, channel: impl Transport) -> Result<(), Failure> {
         let Self { replica, host } = self;
         let upkeep = async {
@@ -82,6 +92,18 @@ impl Opened {
 }
 
 impl Replica {
+    /// Takes effect before all later requests. A store with a full queue ignores it.
+    pub(crate) fn set_layout(&self, layout: Layout) {
+        _ = self.handle.with(|store, _, now| store.set_layout(now, layout));
+    }
+
+    /// Returns whether so many replicas of `key` answer this one.
+    pub(crate) async fn probe(&self, key: Bytes, copies: usize) -> bool {
+        let reading =
+            self.handle.call(move |store, now| store.get(now, key, Copies::Number(copies)));
+        matches!(reading.await, Ok(Ok(_)))
+    }
+
     /// Waits for the last writes, after the driver has ended.
     pub(crate) async fn close(self: &Arc<Self>) {
         // Records that fail here were never acknowledged.
@@ -95,7 +117,6 @@ impl Replica {
     }
 
     async fn follow_status(&self) -> Failure {
-        let started_at = Instant::now();
         let mut rollbacks = 0;
         loop {
             if let Ok((status, stats)) = self.measure().await {
@@ -111,17 +132,16 @@ impl Replica {
                 }
                 *self.status.lock() = status;
             }
-            // Most refills end at once. Frequent looks at many stores would delay a long one.
-            sleep((started_at.elapsed() / 2).clamp(FIRST_POLL_INTERVAL, UPKEEP_INTERVAL)).await;
+            sleep(STATUS_INTERVAL).await;
         }
     }
 }
 
 /// Streams the records, because a log can be much larger than its store.
-fn restore(log: &Log, config: Config) -> Result<Store, Failure> {
+fn restore(log: &Log, config: Config, inspect: impl FnMut(&Record)) -> Result<Store, Failure> {
     let mut failure = None;
     let records = log.replay().map_while(|record| record.map_err(|it| failure = Some(it)).ok());
-    let store = Store::new(config, records, random(), Tokio.now());
+    let store = Store::new(config, records.inspect(inspect), random(), Tokio.now());
     match failure {
         Some(error) => Err(corrupt(&error)),
         None => Ok(store?),
@@ -134,4 +154,4 @@ fn located(path: &Path, failure: &Failure) -> Failure {
 
 const COMMANDS_MAX: usize = 16_384;
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
-const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const STATUS_INTERVAL: Duration = Duration::from_millis(50);

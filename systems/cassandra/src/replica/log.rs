@@ -130,7 +130,7 @@ pub(super) fn corrupt(error: &(dyn Error + 'static)) -> Failure {
 pub(super) const REMEDY: &str = "move it away, so that other replicas rebuild it; \
     to keep the writes that only this copy has, pass --accept-lost-records";
 
-/// A claim has no room for all logs of a node. Each store notices an old copy by its epochs.
+/// The store notices an old copy by its epochs.
 const WITHOUT_CLAIMS: RunConfig = RunConfig {
     on_rollback: OnRollback::Ignore,
     last_resort: REMEDY,
@@ -139,8 +139,8 @@ const WITHOUT_CLAIMS: RunConfig = RunConfig {
     wall_millis: 0,
 };
 
-/// Space is freed in whole segments, and a node has many logs.
+/// Space is freed in whole segments.
 const SEGMENT_BYTES: u32 = 8 << 20;
 
-/// The logs of unused replication factors stay at this size.
+/// Syncs within the zeroed part of a file need not write its length.
 const PREALLOCATED_BYTES: u32 = 64 << 10;

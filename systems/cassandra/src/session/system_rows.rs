@@ -1,6 +1,6 @@
 //! The rows of the system tables, from which drivers learn the ring and the schema.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::NodeId;
@@ -8,12 +8,14 @@ use quorate_partitioning::CassandraMurmur3;
 
 use crate::catalog::{Catalog, Keyspace};
 use crate::error::{Result, invalid};
+use crate::metadata::{Metadata, Phase};
 use crate::node::Node;
 use crate::packed::pack;
 use crate::partition::{Cell, Partition};
 use crate::plan::Select;
 use crate::protocol::CQL_VERSION;
 use crate::protocol::notation::collection;
+use crate::ring::place;
 use crate::schema::{Column, DATA_CENTER, Layout, Place, Table};
 use crate::uuid::Uuid;
 use crate::value::{Value, bigint, inet, int, sortable, text};
@@ -29,11 +31,12 @@ pub(super) fn collect(
 ) -> Result<BTreeMap<Bytes, Partition>> {
     let catalog = node.catalog()?;
     let tables = catalog.tables.values();
-    let peers = node.ring.nodes().filter(|id| *id != node.id);
+    let metadata = node.metadata()?;
+    let peers = metadata.members_that(Phase::is_in_ring).into_iter().filter(|id| *id != node.id);
     let records: Vec<Record> = match select.table.name.as_str() {
-        "local" => member(node, &catalog, node.id).into_iter().collect(),
-        "peers" => peers.filter_map(|id| member(node, &catalog, id)).collect(),
-        "endpoints" => endpoints(node, &catalog, select, values)?,
+        "local" => member(node, &metadata, &catalog, node.id).into_iter().collect(),
+        "peers" => peers.filter_map(|id| member(node, &metadata, &catalog, id)).collect(),
+        "endpoints" => endpoints(&metadata, &catalog, select, values)?,
         "keyspaces" => catalog.keyspaces.iter().map(|(name, it)| keyspace(name, it)).collect(),
         "tables" => tables.map(|it| table(it)).collect(),
         "columns" => tables
@@ -59,7 +62,8 @@ fn insert(partitions: &mut BTreeMap<Bytes, Partition>, layout: &Layout, record: 
             Place::Clustering(_) => row_key = sortable::extend(&row_key, column, &value),
             Place::Regular(index) => {
                 let column = Cell::column_at(index);
-                cells.push(Cell { column, timestamp: 0, value: Some(value), ends_at: None });
+                let path = Bytes::new();
+                cells.push(Cell { column, path, timestamp: 0, value: Some(value), ends_at: None });
             }
         }
     }
@@ -67,10 +71,14 @@ fn insert(partitions: &mut BTreeMap<Bytes, Partition>, layout: &Layout, record: 
 }
 
 /// Has the columns of both `local` and `peers`.
-fn member(node: &Node, catalog: &Catalog, id: NodeId) -> Option<Record> {
-    let address = inet(node.address_of(id)?.ip());
+fn member(node: &Node, metadata: &Metadata, catalog: &Catalog, id: NodeId) -> Option<Record> {
+    let member = metadata.members.get(&id)?;
+    let address = inet(if id == node.id { node.address } else { member.addresses.clients }.ip());
+    let tokens: BTreeSet<Bytes> = metadata.ring.tokens(member.slot).map(text).collect();
+
     // Drivers wait until all versions agree. A node that is down fetches the schema when it starts.
-    let version = node.schema_version_of(id).unwrap_or_else(|| catalog.version.to_bytes());
+    let version = node.read_card(id, |card| card.schema_version).flatten();
+    let version = version.filter(|_| node.is_up(id)).unwrap_or(catalog.version).to_bytes();
     Some(Record::from([
         ("key", text("local")),
         ("peer", address.clone()),
@@ -86,13 +94,13 @@ fn member(node: &Node, catalog: &Catalog, id: NodeId) -> Option<Record> {
         ("rack", text("rack1")),
         ("release_version", text("4.0.0")),
         ("schema_version", version),
-        ("tokens", collection([[text(node.ring.token_of(id))]])),
+        ("tokens", collection(tokens.into_iter().map(|token| [token]))),
     ]))
 }
 
 /// Stands in for `nodetool getendpoints`: each possible routing key has a row.
 fn endpoints(
-    node: &Node,
+    metadata: &Metadata,
     catalog: &Catalog,
     select: &Select,
     values: &[Value],
@@ -105,12 +113,15 @@ fn endpoints(
     let ranges = select.keys.ranges(values)?;
     let columns = &select.table.layout.clustering_key;
     let keys = ranges.iter().filter_map(|range| sortable::split(&range.start, columns)).flatten();
+    let placement = metadata.ranges(factor)?;
     let records = keys.map(|key| {
-        let replicas = node.ring.replicas(node.ring.store_of(&key, factor));
-        let addresses = replicas.into_iter().filter_map(|id| node.address_of(id));
+        let token = CassandraMurmur3::token(&key);
+        let position = Bytes::copy_from_slice(&place(token).to_be_bytes());
+        let replicas = placement.range(..=position).next_back().into_iter().flat_map(|(_, it)| it);
+        let addresses = replicas.map(|id| metadata.members[id].addresses.clients);
         Record::from([
             ("keyspace_name", name.clone()),
-            ("token", bigint(CassandraMurmur3::token(&key))),
+            ("token", bigint(token)),
             ("key", key),
             ("replicas", collection(addresses.map(|address| [inet(address.ip())]))),
         ])
@@ -129,12 +140,14 @@ fn keyspace(name: &str, keyspace: &Keyspace) -> Record {
 
 fn table(table: &Table) -> Record {
     let options = &table.layout.options;
+    let flags: &[_] =
+        if table.layout.has_counters() { &["compound", "counter"] } else { &["compound"] };
     Record::from([
         ("keyspace_name", text(&table.keyspace)),
         ("table_name", text(&table.name)),
         ("comment", text(&options.comment)),
         ("default_time_to_live", int(options.default_time_to_live)),
-        ("flags", collection([[text("compound")]])),
+        ("flags", collection(flags.iter().map(|flag| [text(flag)]))),
         ("gc_grace_seconds", int(options.gc_grace_seconds)),
         ("id", Uuid::digest(&pack(&table.id)).to_bytes()),
     ])

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate::{Config, Node, NodeId, StartError};
-use quorate_systems::{Failure, say};
+use quorate_systems::{Failure, check_recovery, say};
 
 use super::hosting::stored_logs;
 use super::logs_directory;
@@ -31,8 +31,8 @@ pub(crate) async fn recover(config: Config) -> Result<(), Failure> {
     let staged = data.join(STAGED);
     let mut former = None;
     if !staged.exists() {
-        let logs = match check_need(&config).await? {
-            Some(identity) => logs_directory(&data, identity),
+        let logs = match check_recovery::<Catalog>(&config, "broker").await? {
+            Some(identity) => logs_directory(&data, identity.0),
             None => only_logs_directory(&data)?,
         };
         fs::create_dir_all(&logs)?;
@@ -66,30 +66,6 @@ pub(super) fn check_finished(data: &Path) -> Result<(), Failure> {
         return Err(format!("the recovery of {data} has not finished: run --recover again").into());
     }
     Ok(())
-}
-
-/// Refuses to replace a cluster that works. Returns its identity, if the catalog tells it.
-async fn check_need(config: &Config) -> Result<Option<u64>, Failure> {
-    let node = match Node::<Catalog>::start(config.clone()).await {
-        Ok(node) => node,
-        Err(StartError::NoDirectory { path }) => {
-            return Err(format!("{} is empty: {AT_THE_SURVIVOR}", path.display()).into());
-        }
-        // A recovery accepts some directories that a start refuses, such as a log without its end.
-        Err(StartError::Open { .. } | StartError::Restore(_) | StartError::OtherState { .. }) => {
-            return Ok(None);
-        }
-        Err(error) => return Err(error.into()),
-    };
-
-    say("checking that the cluster has no majority");
-    let works = node.read(|_| ()).await.is_ok();
-    let identity = node.summary().identity;
-    node.stop().await;
-    if works {
-        return Err("the cluster has a majority: start this broker without --recover".into());
-    }
-    Ok(identity.map(|identity| identity.0))
 }
 
 fn only_logs_directory(data: &Path) -> Result<PathBuf, Failure> {

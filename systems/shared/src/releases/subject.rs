@@ -21,6 +21,8 @@ pub trait Subject {
     const ARGUMENTS: &[&str] = &[];
     /// Whether the directory is that of a `Node`, and [`fill`](Self::fill) lengthens its log.
     const HAS_SNAPSHOTS: bool = false;
+    /// Whether all versions return the lines of [`contents`](Self::contents) in the same order.
+    const KEEPS_ORDER: bool = true;
 
     /// Creates the table or the topic of the items.
     async fn create(target: Target<'_>) -> Result<(), Failure>;
@@ -100,6 +102,7 @@ impl Nodes {
         for id in self.ids() {
             insist(async || match self.contents::<S>(id).await? {
                 found if found == expected => Ok(()),
+                found if !S::KEEPS_ORDER && sorted(&found) == sorted(expected) => Ok(()),
                 found => Err(format!("n{id} has\n{found}and not\n{expected}").into()),
             })?;
         }
@@ -109,6 +112,12 @@ impl Nodes {
     async fn contents<S: Subject>(&self, id: u64) -> Result<String, Failure> {
         Ok(S::contents(self.target(id)).await?.join("\n") + "\n")
     }
+}
+
+fn sorted(text: &str) -> Vec<&str> {
+    let mut lines = Vec::from_iter(text.lines());
+    lines.sort_unstable();
+    lines
 }
 
 /// Repeats a request until it succeeds, for a limited time.

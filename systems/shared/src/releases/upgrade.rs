@@ -1,8 +1,10 @@
 //! Upgrades a running cluster one node at a time, under writes.
 
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::thread;
 use std::time::Duration;
+use std::{fs, io, thread};
 
 use parking_lot::Mutex;
 use quorate_harness::wait;
@@ -17,13 +19,52 @@ use crate::{Cluster, Failure};
 ///
 /// If a cluster of both versions stops serving, or an acknowledged write is lost.
 pub fn upgrade<S: Subject>(release: &Release) -> Result<(), Failure> {
+    under_load::<S>(release, replace_nodes::<S>)
+}
+
+/// Like [`upgrade`], for a system whose upgraded nodes refuse requests with `notice` until all are
+/// upgraded.
+///
+/// # Errors
+///
+/// If a waiting node serves or changes its old files, or an acknowledged write is lost.
+pub fn upgrade_with_pause<S: Subject>(release: &Release, notice: &str) -> Result<(), Failure> {
+    under_load::<S>(release, |cluster, load| {
+        // The release keeps its majority, and the first node can return to it.
+        load.wait_for_writes()?;
+        upgrade_and_wait::<S>(cluster, load, 1, notice)?;
+        load.wait_for_writes()?;
+        cluster.set_program(release.program(S::PROGRAM));
+        cluster.start(1, S::ARGUMENTS)?;
+        load.expect_acknowledged::<S>()?;
+
+        cluster.set_program(S::PROGRAM);
+        cluster.start(1, S::ARGUMENTS)?;
+        load.wait_for_writes()?;
+        upgrade_and_wait::<S>(cluster, load, 2, notice)?;
+        cluster.start(3, S::ARGUMENTS)?;
+        load.wait_for_writes()?;
+
+        cluster.set_program(release.program(S::PROGRAM));
+        if cluster.start(1, S::ARGUMENTS).is_ok() {
+            return Err("the release opens a directory that was migrated".into());
+        }
+        cluster.set_program(S::PROGRAM);
+        cluster.start(1, S::ARGUMENTS)
+    })
+}
+
+fn under_load<S: Subject>(
+    release: &Release,
+    replace: impl FnOnce(&mut Cluster, &Load) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let mut cluster = Cluster::found(release.program(S::PROGRAM), 3, S::ARGUMENTS)?;
     let load = Load::new(Nodes::of(&cluster, 3));
     insist(async || S::create(load.nodes.target(1)).await)?;
 
     thread::scope(|scope| {
         scope.spawn(|| load.write_until_stopped::<S>());
-        let replaced = replace_nodes::<S>(&mut cluster, &load);
+        let replaced = replace(&mut cluster, &load);
         load.is_stopped.store(true, Ordering::Relaxed);
         replaced
     })?;
@@ -43,6 +84,42 @@ fn replace_nodes<S: Subject>(cluster: &mut Cluster, load: &Load) -> Result<(), F
         load.expect_acknowledged::<S>()?;
     }
     Ok(())
+}
+
+fn upgrade_and_wait<S: Subject>(
+    cluster: &mut Cluster,
+    load: &Load,
+    id: u64,
+    notice: &str,
+) -> Result<(), Failure> {
+    cluster.kill(id);
+    let before = read_files(&cluster.directory(id))?;
+    cluster.set_program(S::PROGRAM);
+    cluster.start(id, S::ARGUMENTS)?;
+
+    let outcome = attempt(async || load.write::<S>(id).await);
+    if !outcome.as_ref().is_err_and(|refusal| refusal.contains(notice)) {
+        return Err(format!("n{id} does not say that it waits: {outcome:?}").into());
+    }
+    for (path, content) in before {
+        if fs::read(&path)? != content {
+            return Err(format!("{} has changed", path.display()).into());
+        }
+    }
+    Ok(())
+}
+
+fn read_files(directory: &Path) -> io::Result<BTreeMap<PathBuf, Vec<u8>>> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            files.extend(read_files(&path)?);
+        } else {
+            files.insert(path.clone(), fs::read(path)?);
+        }
+    }
+    Ok(files)
 }
 
 /// The client that writes during the upgrade.

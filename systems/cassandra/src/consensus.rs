@@ -1,0 +1,206 @@
+//! The Raft node that orders the versions of the metadata.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use quorate::{Config, NodeId, StateMachine, Status, StopError};
+use quorate_partitioning::CassandraMurmur3;
+use quorate_replication::quorate_wal::data_dir::DataDir;
+use quorate_systems::{Failure, check_recovery, report, say, with_causes};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use crate::arguments::Options;
+use crate::directory::CATALOG;
+use crate::metadata::{Metadata, Phase};
+
+pub(crate) struct Consensus {
+    pub(crate) config: Config,
+    raft: RwLock<quorate::Node<Register>>,
+    /// Slightly outdated, so that no request waits for it.
+    status: RwLock<Option<Status>>,
+}
+
+/// A compare-and-swap register: it takes only a descendant of its version.
+///
+/// The descendant may be several versions ahead. Any node can thereby restore the changes that Raft
+/// has lost with its disks.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(crate) struct Register {
+    metadata: Option<Arc<Metadata>>,
+}
+
+impl Consensus {
+    pub(crate) async fn start(config: Config) -> Result<Self, Failure> {
+        let raft = RwLock::new(quorate::Node::start(config.clone()).await?);
+        Ok(Self { config, raft, status: RwLock::default() })
+    }
+
+    pub(crate) fn raft(&self) -> quorate::Node<Register> {
+        self.raft.read().clone()
+    }
+
+    /// The set is empty until this node has a log.
+    pub(crate) fn voters(&self) -> BTreeSet<NodeId> {
+        self.status.read().as_ref().map(|it| it.membership.voters.clone()).unwrap_or_default()
+    }
+
+    /// Returns the problems of the directory, and without a leader those of the peers.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let status = self.status.read();
+        // A joining node has not been added yet, which is no problem.
+        let Some(status) = status.as_ref().filter(|it| !it.membership.is_empty()) else {
+            return Vec::new();
+        };
+
+        let mut warnings = status.warnings.clone();
+        if status.raft.leader.is_none() {
+            warnings.extend(status.peer_problems.iter().map(ToString::to_string));
+        }
+        let adapt = |text: &String| text.replace("`quorate recover`", "`mini-cassandra --recover`");
+        warnings.iter().map(|text| format!("{CATALOG}: {}", adapt(text))).collect()
+    }
+
+    pub(crate) async fn follow_status(&self) {
+        loop {
+            let status = self.raft().status().await.ok();
+            *self.status.write() = status;
+            sleep(STATUS_INTERVAL).await;
+        }
+    }
+
+    /// Restarts Raft whenever its peers can rebuild it. Succeeds once this node is removed.
+    pub(crate) async fn supervise(&self) -> Result<(), Failure> {
+        let path = self.config.data.display();
+        loop {
+            match self.raft().stopped().await {
+                Ok(()) | Err(StopError::Removed) => return Ok(()),
+                // The start sets the old files aside.
+                Err(StopError::WentBack) => {}
+                Err(StopError::Replaced | StopError::Superseded) => {
+                    DataDir::create(&self.config.data)?.set_aside(|_| true)?;
+                }
+                Err(error) => return Err(format!("{path}: {}", with_causes(&error)).into()),
+            }
+
+            report(format_args!("{path} is outdated, so the other nodes rebuild it"));
+            let raft = quorate::Node::start(self.config.clone()).await?;
+            *self.raft.write() = raft;
+        }
+    }
+}
+
+impl Register {
+    pub(crate) fn metadata(&self) -> Option<Arc<Metadata>> {
+        self.metadata.clone()
+    }
+}
+
+impl StateMachine for Register {
+    type Command = Arc<Metadata>;
+    type Answer = bool;
+
+    fn apply(&mut self, next: Arc<Metadata>) -> bool {
+        let follows = self.metadata.as_ref().is_none_or(|it| next.lineage.follows(it.lineage.head));
+        if follows {
+            self.metadata = Some(next);
+        }
+        follows
+    }
+}
+
+/// Turns the configuration of a site into that of its Raft node.
+pub(crate) fn raft_config(site: &Config, options: &Options, known: Option<&Metadata>) -> Config {
+    let mut config = site.clone();
+    config.data.push(CATALOG);
+    config.http_address = None;
+    config.cluster = Some(CassandraMurmur3::token(options.cluster_name.as_bytes()).cast_unsigned());
+    config.max_command_bytes = COMMAND_BYTES_MAX;
+
+    // Slow links have a longer interval.
+    let election = config.election_timeout.start.max(options.gossip_interval);
+    config.election_timeout = election..election * 2;
+    config.request_timeout = election * 8;
+
+    if let Some(metadata) = known {
+        // If all voters have lost their logs, they begin a new one for the metadata that they have.
+        config.founders = metadata.members_that(Phase::votes).into_iter().collect();
+        config.peers.retain(|id, _| *id == site.node || !metadata.is_gone(*id));
+        for id in &config.founders {
+            config.peers.entry(*id).or_insert_with(|| metadata.members[id].addresses.peers.clone());
+        }
+    }
+    if !config.founders.contains(&config.node) {
+        config.founders.clear();
+    }
+    config
+}
+
+/// `--recover`: makes this node the only voter. It adds the other nodes as they start.
+pub(crate) async fn recover(mut config: Config) -> Result<(), Failure> {
+    config.founders.clear();
+    config.creates_directory = false;
+    check_recovery::<Register>(&config, "node").await?;
+    quorate::recover_alone(&config)?;
+    say("recovered: start all surviving nodes without --recover, and then remove or replace the \
+         dead ones");
+    Ok(())
+}
+
+pub(crate) const RECOVERY: &str = "if half of the nodes have lost their directories for good, stop \
+    all nodes, and run one that has its data once with --recover";
+
+const STATUS_INTERVAL: Duration = Duration::from_millis(200);
+const COMMAND_BYTES_MAX: usize = 4 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::Addresses;
+    use crate::packed::pack;
+    use crate::schema::{Change, Replication, Schema, Target};
+    use crate::uuid::Uuid;
+
+    #[test]
+    fn only_a_descendant_replaces_the_metadata() {
+        let mut register = Register::default();
+        for (cluster, stamps, is_taken) in [
+            (7, &[][..], true),
+            (7, &[1], true),
+            (7, &[2], false),
+            (7, &[2, 3], false),
+            (8, &[1, 3], false),
+            (7, &[], false),
+            (7, &[1, 4, 5], true),
+        ] {
+            assert_eq!(register.apply(version(cluster, stamps)), is_taken, "{stamps:?}");
+        }
+    }
+
+    /// `METADATA` depends on the order of the fields, and the log of Raft on their names.
+    #[test]
+    fn the_metadata_keeps_its_bytes() {
+        let metadata = version(7, &[1]);
+        let named = rmp_serde::to_vec_named(&metadata).unwrap();
+        let digests = [&pack(&metadata)[..], &named].map(|it| Uuid::digest(it).to_bytes());
+        assert_eq!(
+            digests.map(|it| format!("{it:x}")),
+            ["b126e238f1458daa9716873cdd56b9d4", "a819e0ebc36e8dd3854b14d295ba766d"]
+        );
+    }
+
+    fn version(cluster: u64, stamps: &[u64]) -> Arc<Metadata> {
+        let mut schema = Schema::default();
+        let target = Target::Keyspace(Some(Replication::Simple(std::num::NonZeroU8::MIN)));
+        schema.apply(&Change { keyspace: "ks".into(), target, is_optional: false }).unwrap();
+
+        let addresses = Addresses { clients: ([127, 0, 0, 1], 9042).into(), peers: "a:1".into() };
+        let mut metadata = Metadata::new(cluster, [(NodeId(1), addresses)].into(), schema).unwrap();
+        for stamp in stamps {
+            metadata.lineage.advance(*stamp);
+        }
+        Arc::new(metadata)
+    }
+}

@@ -1,0 +1,106 @@
+//! The subcommands that stand in for `nodetool`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Buf as _;
+use quorate_core::NodeId;
+use quorate_systems::{Failure, say};
+use tokio::time::sleep;
+
+use crate::admin::{Overview, Request, ask};
+use crate::arguments::Tool;
+use crate::metadata::{Metadata, Phase, Removal};
+use crate::ring::{BUCKET_BITS, BUCKETS};
+
+pub(crate) async fn run(tool: &Tool) -> Result<(), Failure> {
+    match tool {
+        Tool::Status(at) => show(&ask(&at.host, &Request::Status).await??),
+        Tool::Cancel(at) => show(&ask(&at.host, &Request::Cancel).await??),
+        Tool::Decommission { node, at } => {
+            let overview = ask(&at.host, &Request::Decommission(*node)).await??;
+            wait_for_removal(*node, &at.host, overview).await
+        }
+        Tool::Removenode { node, accept_data_loss, at } => {
+            let removal = Removal { id: *node, accepts_loss: *accept_data_loss };
+            let overview = ask(&at.host, &Request::Remove(removal)).await??;
+            wait_for_removal(*node, &at.host, overview).await
+        }
+    }
+}
+
+fn show(overview: &Overview) -> Result<(), Failure> {
+    let Overview { metadata, up, remarks } = overview;
+    let buckets = count_buckets(metadata)?;
+    say(format_args!("--  {:<4}  {:<21}  {:<21}  owns", "id", "clients", "peers"));
+    for (id, member) in &metadata.members {
+        let liveness = if up.contains(id) { 'U' } else { 'D' };
+        let phase = match member.phase {
+            Phase::Joining => 'J',
+            Phase::Normal => 'N',
+            Phase::Leaving | Phase::Dead => 'L',
+        };
+        let percent = (buckets.get(id).unwrap_or(&0) * 100 + BUCKETS / 2) / BUCKETS;
+        say(format_args!(
+            "{liveness}{phase}  {:<4x}  {:<21}  {:<21}  {percent:>3}%",
+            id.0, member.addresses.clients, member.addresses.peers
+        ));
+    }
+
+    for remark in remarks {
+        say(remark);
+    }
+    Ok(())
+}
+
+/// Returns the buckets of each node, for the greatest replication factor in the schema.
+fn count_buckets(metadata: &Metadata) -> Result<BTreeMap<NodeId, u64>, Failure> {
+    let factor = metadata.schema.keyspaces().map(|(_, it)| it.factor()).max().unwrap_or(1);
+    let mut buckets = BTreeMap::new();
+    let mut end = BUCKETS;
+    for (mut first_key, replicas) in metadata.ranges(factor)?.into_iter().rev() {
+        let start = first_key.try_get_u64().unwrap_or(0) >> BUCKET_BITS;
+        for id in replicas {
+            *buckets.entry(id).or_default() += end - start;
+        }
+        end = start;
+    }
+    Ok(buckets)
+}
+
+async fn wait_for_removal(id: NodeId, host: &str, mut overview: Overview) -> Result<(), Failure> {
+    let mut printed = Vec::new();
+    loop {
+        let metadata = &overview.metadata;
+        if metadata.removed.contains(&id) && !metadata.departing.contains(&id) {
+            say(format_args!("{id} has left the cluster"));
+            return Ok(());
+        }
+        if metadata.phase(id) == Some(Phase::Normal) {
+            return Err(format!("the decommission of {id} was canceled").into());
+        }
+
+        for remark in overview.remarks.iter().filter(|it| !printed.contains(*it)) {
+            say(remark);
+        }
+        printed.clone_from(&overview.remarks);
+        sleep(POLL_INTERVAL).await;
+        overview = ask_any(host, metadata).await?;
+    }
+}
+
+/// Falls back on the other members, because `host` may be the node that leaves.
+async fn ask_any(host: &str, known: &Metadata) -> Result<Overview, Failure> {
+    let others = known.members.values().map(|member| member.addresses.clients.to_string());
+    for host in [host.to_owned()].into_iter().chain(others) {
+        if let Ok(Ok(overview)) = ask(&host, &Request::Status).await {
+            let lineage = &overview.metadata.lineage;
+            if lineage.head == known.lineage.head || lineage.follows(known.lineage.head) {
+                return Ok(overview);
+            }
+        }
+    }
+    Err("no node answers; the move continues once they run: see `status`".into())
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
