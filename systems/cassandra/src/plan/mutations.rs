@@ -103,6 +103,10 @@ impl Mutations {
             for (row, cells) in cells {
                 mutation.cells.write(row, cells);
             }
+            // Increments travel apart from cells, and would race with a deletion in their batch.
+            mutation.edits.retain(|edit| {
+                !edit.is_increment() || mutation.cells.deleted_at(&edit.row, edit.column).is_none()
+            });
             mutations.push(mutation);
         }
 
