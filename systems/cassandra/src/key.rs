@@ -86,6 +86,10 @@ impl PartitionKey {
         self.key(Kind::Batch, [node.0.to_be_bytes(), slot.to_be_bytes()].as_flattened())
     }
 
+    pub(crate) fn batches(&self) -> Range<Bytes> {
+        self.key(Kind::Batch, &[])..self.row(&[])
+    }
+
     pub(crate) fn head(&self) -> Range<Bytes> {
         self.prefix.clone()..self.row(&[])
     }

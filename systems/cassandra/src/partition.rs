@@ -205,10 +205,8 @@ impl Partition {
         self.deletions.iter().map(|(range, _)| range)
     }
 
-    /// Returns the keys of the rows that are written or singly deleted. A key may occur twice.
     pub(crate) fn row_keys(&self) -> impl Iterator<Item = Bytes> {
-        let deleted = self.deleted_ranges().filter(|range| *range == only(&range.start));
-        self.rows.keys().cloned().chain(deleted.map(|range| range.start))
+        self.rows.keys().cloned()
     }
 
     /// Returns the greatest timestamp among the cells and the deletion of a row.

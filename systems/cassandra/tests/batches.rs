@@ -44,6 +44,19 @@ async fn a_write_is_unfolded_while_a_replica_is_down() {
 }
 
 #[tokio::test]
+async fn the_writes_that_wait_for_a_quorum_are_limited() {
+    let mut cassandra = Cassandra::start(2, &[]).await;
+    cassandra.run_only(&[1]).await;
+    let text = format!("UPDATE ks.t SET v = '{}' WHERE k = 1 AND c IN (1, 2)", "x".repeat(400_000));
+    for _ in 0..3 {
+        cassandra.rows(1, ONE, &text).await;
+    }
+    assert_like(cassandra.error(1, ONE, &text).await, "0x1001 .. start its replicas");
+    cassandra.rows(1, ONE, &insert(1, 3, "")).await;
+    assert_eq!(cassandra.rows(1, ONE, COUNT).await, ["3"]);
+}
+
+#[tokio::test]
 async fn a_logged_batch_is_completed_without_its_coordinator() {
     let mut cassandra = Cassandra::with_timeout(3, "2000", &["--gossip-interval-ms", "2000"]).await;
     cassandra.set_fault(3, "SIDE", "3").await;

@@ -89,6 +89,10 @@ async fn a_transaction_wins_against_a_clock_that_is_ahead() {
     assert!(is_applied(&cassandra.rows(1, ALL, &(insert(1, 1, "b") + " IF NOT EXISTS")).await));
     cassandra.rows(1, ALL, "UPDATE ks.t SET v = 'a' WHERE k = 1 AND c = 1 IF v = 'b'").await;
     assert_eq!(cassandra.rows(1, ALL, "SELECT v FROM ks.t").await, ["a"]);
+
+    let writes = insert(1, 0, "c") + " IF NOT EXISTS; DELETE FROM ks.t WHERE k = 1 AND c > 0";
+    cassandra.rows(1, ALL, &format!("BEGIN BATCH {writes} APPLY BATCH")).await;
+    assert_eq!(cassandra.rows(1, ALL, "SELECT v FROM ks.t").await, ["c"]);
 }
 
 impl Load {

@@ -32,27 +32,44 @@ struct Finder {
     prefix: Bytes,
     /// The range deletions of the partition with that prefix.
     deletions: Partition,
-    found: BTreeMap<PartitionKey, Vec<Dead>>,
+    found: Findings,
 }
+
+type Findings = BTreeMap<PartitionKey, Vec<Dead>>;
 
 impl Node {
     pub(super) async fn keep_sweeping(&self) {
+        let mut horizon = 0;
+        let mut report_at = Instant::now() + STALL_REPORT_INTERVAL;
         loop {
             sleep(self.options.sweep_interval).await;
-            if self.is_serving() {
-                // The next round tries again.
-                _ = self.sweep().await;
+            if !self.is_serving() {
+                continue;
             }
+
+            // An earlier horizon stays true.
+            let former = horizon;
+            horizon = self.batch_horizon().await.unwrap_or(former);
+            if horizon != former {
+                report_at = Instant::now() + STALL_REPORT_INTERVAL;
+            } else if Instant::now() >= report_at {
+                report_at = Instant::now() + STALL_REPORT_INTERVAL;
+                self.report(
+                    "expired rows and tombstones keep their room until all nodes are up, nothing \
+                     moves, and all logged batches are finished: start or remove absent nodes",
+                );
+            }
+
+            // The next round tries again.
+            _ = self.sweep(horizon).await;
         }
     }
 
-    async fn sweep(&self) -> Outcome<()> {
-        // Without an answer from every node, only the rows below range deletions can go.
-        let horizon = self.batch_horizon().await.unwrap_or(0);
+    async fn sweep(&self, horizon: u64) -> Outcome<()> {
         for table in self.catalog()?.tables.values() {
             if let Err(Miss::Refused(error)) = self.sweep_table(table, horizon).await {
                 self.report(format_args!(
-                    "{}.{} is not swept: {error}",
+                    "{}.{} is not fully swept: {error}",
                     table.keyspace, table.name
                 ));
             }
@@ -86,10 +103,11 @@ impl Node {
         let grace = u64::from(table.layout.options.gc_grace_seconds.unsigned_abs());
         let mut finder = Finder { cutoff: horizon.saturating_sub(grace + 1), ..Finder::default() };
         let mut span = token_span(table.id, &(i128::MIN..i128::MAX));
+        let mut outcome = Ok(());
         loop {
             let started_at = Instant::now();
             let chunk = self.replica.peek_chunk(Scan::new(span.clone())).await?;
-            let Some((last, _)) = chunk.last() else { return Ok(()) };
+            let Some((last, _)) = chunk.last() else { return outcome };
             span.start = only(last).end;
 
             let layout = self.layout();
@@ -99,9 +117,17 @@ impl Node {
                 }
             }
 
+            let mut buckets: BTreeMap<Bytes, Findings> = BTreeMap::new();
+            for (key, dead) in std::mem::take(&mut finder.found) {
+                buckets.entry(key.register()).or_default().insert(key, dead);
+            }
             // A partition that fails must not keep the sweep from the later ones.
-            let found = std::mem::take(&mut finder.found);
-            join_all(found.into_iter().map(|(key, dead)| self.purge(key, dead))).await;
+            for purged in join_all(buckets.into_values().map(|found| self.purge(found))).await {
+                if matches!(purged, Err(Miss::Refused(_))) {
+                    outcome = purged;
+                }
+            }
+
             // Clients get at least half of the time.
             sleep(started_at.elapsed().min(PAUSE_MAX)).await;
         }
@@ -112,11 +138,17 @@ impl Node {
         leaders(layout, key).first() == Some(&self.id) && self.spread(key, Copies::All).has_all
     }
 
-    async fn purge(&self, key: PartitionKey, dead: Vec<Dead>) -> Outcome<()> {
+    /// All partitions in `found` share a register.
+    async fn purge(&self, found: Findings) -> Outcome<()> {
+        let Some(key) = found.keys().next().cloned() else { return Ok(()) };
         if !self.replica.get(key.register(), Copies::All).await?.values.is_empty() {
             Box::pin(self.run_serially(&key, Step::Settle, Copies::Quorum)).await?;
         }
-        self.replica.purge(&key, dead).await
+
+        let purges = found
+            .into_iter()
+            .map(|(key, dead)| async move { self.replica.purge(&key, dead).await });
+        join_all(purges).await.into_iter().collect()
     }
 }
 
@@ -149,4 +181,5 @@ impl Finder {
     }
 }
 
+const STALL_REPORT_INTERVAL: Duration = Duration::from_secs(600);
 const PAUSE_MAX: Duration = Duration::from_secs(1);

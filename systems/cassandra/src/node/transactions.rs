@@ -99,8 +99,10 @@ impl Node {
                 Answer::Verdict(self.evaluate(key, transaction, &mut register).await?)
             }
             Step::Read(slice) => {
+                // Cells must expire by the same clock as for conditions.
+                let slice = Slice { now: wall_seconds(), ..Slice::clone(slice) };
                 let layout = self.layout();
-                Answer::Rows(self.replica.read(slice, Copies::Quorum, layout.current()).await?)
+                Answer::Rows(self.replica.read(&slice, Copies::Quorum, layout.current()).await?)
             }
             Step::Settle => Answer::Done,
         };
@@ -126,6 +128,8 @@ impl Node {
         let is_applied = conditions.hold(&rows)?;
 
         if is_applied {
+            let deleted: Vec<_> = update.cells.deleted_ranges().collect();
+            let last = last.max(self.replica.last_timestamp(key, &deleted).await?);
             register.time = next_timestamp().max(register.time.saturating_add(TIMESTAMP_STEP));
             // A plain write from a clock that is ahead must not hide the update.
             let timestamp = register.time.max(last.unwrap_or(0).saturating_add(TIMESTAMP_STEP));

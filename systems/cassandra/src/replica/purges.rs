@@ -11,7 +11,7 @@
 //! it deletes a cell gets a tombstone of its own.
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use quorate_replication::Copies;
 use quorate_replication::leaderless::Scan;
 
@@ -34,10 +34,10 @@ pub(crate) struct Dead {
 impl Replica {
     pub(crate) async fn purge(&self, key: &PartitionKey, dead: Vec<Dead>) -> Outcome<()> {
         // A staged write may have cells that the tombstones delete.
-        for stored in self.scan_all(key.head(), Copies::All).await?.into_keys() {
-            if Kind::of(&stored) == Some(Kind::Batch) {
-                self.unfold_everywhere(key, stored).await?;
-            }
+        let slots: Vec<_> = self.scan_all(key.batches(), Copies::All).await?.into_keys().collect();
+        for slots in slots.chunks(UNFOLDED_MAX) {
+            try_join_all(slots.iter().map(|slot| self.unfold_everywhere(key, slot.clone())))
+                .await?;
         }
 
         // Merged, so that overlapping ranges are scanned once.
@@ -89,3 +89,6 @@ impl Replica {
         replacing.await.map(drop)
     }
 }
+
+/// Each of these writes many rows at a time.
+const UNFOLDED_MAX: usize = 16;

@@ -2,7 +2,8 @@
 //!
 //! A read may need several scans, and a batch may arrive between them. So it has three steps:
 //!
-//! 1. The scans bring the entries of enough replicas into the own copy.
+//! 1. The scans bring the entries of enough replicas into the own copy. Heads come last, so that
+//!    they have each staged write of which a row was seen.
 //! 2. One look at the own copy takes a snapshot of all scanned keys. This is the result.
 //! 3. Entries that have changed since their scan are read again. That brings them to enough
 //!    replicas, so that no later read returns an older state.
@@ -11,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::future::{try_join, try_join_all};
+use futures::future::try_join_all;
 use quorate_replication::Copies;
 use quorate_replication::leaderless::{Found, Placement, Scan};
 use tokio::time::Instant;
@@ -38,11 +39,13 @@ struct Walk<'a> {
     replica: &'a Replica,
     copies: Copies,
     is_reversed: bool,
-    /// Tells whether a key has the replicas for which the coordinator has checked the level.
-    is_in_reach: &'a (dyn Fn(&[u8]) -> bool + Sync),
+    /// The read stops where the replicas change, so that the coordinator checks its level again.
+    has_same_replicas: &'a (dyn Fn(&[u8]) -> bool + Sync),
     /// In the order of reading.
     remaining: VecDeque<Range<Bytes>>,
     covered: Vec<Range<Bytes>>,
+    /// The heads of the partitions in whose middle a page has begun: their ends by their starts.
+    heads: BTreeMap<Bytes, Bytes>,
     entries: Entries,
     bytes: usize,
     deadline: Instant,
@@ -57,8 +60,8 @@ impl Replica {
         placement: &Placement,
     ) -> Outcome<Portion> {
         let replicas = slice.spans.first().map(|span| placement.replicas(&span.start));
-        let is_in_reach = |key: &[u8]| Some(placement.replicas(key)) == replicas;
-        Ok(self.view(slice, copies, &is_in_reach).await?.into_portion(slice))
+        let has_same_replicas = |key: &[u8]| Some(placement.replicas(key)) == replicas;
+        Ok(self.view(slice, copies, &has_same_replicas).await?.into_portion(slice))
     }
 
     /// Returns the cells and tombstones of `rows`, for a write that depends on them.
@@ -82,6 +85,23 @@ impl Replica {
         Ok(fetched)
     }
 
+    /// Returns the greatest timestamp of the rows in the ascending `ranges`.
+    pub(crate) async fn last_timestamp(
+        &self,
+        key: &PartitionKey,
+        ranges: &[Range<Bytes>],
+    ) -> Outcome<Option<i64>> {
+        let mut slice = Slice::new(key, ranges, false, 0);
+        let mut last = None;
+        while !slice.spans.is_empty() {
+            let mut view = self.view(&slice, Copies::Quorum, &|_| true).await?;
+            let rows = view.partitions.remove(key).unwrap_or_default();
+            last = last.max(rows.row_keys().filter_map(|row| rows.last_timestamp(&row)).max());
+            slice.advance(view.reached.as_ref());
+        }
+        Ok(last)
+    }
+
     pub(super) async fn scan_all(&self, span: Range<Bytes>, copies: Copies) -> Outcome<Entries> {
         let mut entries = Entries::new();
         let mut next = (!span.is_empty()).then(|| Scan::new(span));
@@ -97,7 +117,7 @@ impl Replica {
         &self,
         slice: &Slice,
         copies: Copies,
-        is_in_reach: &(dyn Fn(&[u8]) -> bool + Sync),
+        has_same_replicas: &(dyn Fn(&[u8]) -> bool + Sync),
     ) -> Outcome<View> {
         let Some(first) = slice.spans.first() else { return Ok(View::default()) };
         let head = head_before(&first.start);
@@ -105,9 +125,10 @@ impl Replica {
             replica: self,
             copies,
             is_reversed: slice.is_reversed,
-            is_in_reach,
+            has_same_replicas,
             remaining: slice.spans.iter().cloned().collect(),
             covered: Vec::new(),
+            heads: BTreeMap::new(),
             entries: Entries::new(),
             bytes: 0,
             // The coordinator asks another replica after half of the timeout.
@@ -118,23 +139,26 @@ impl Replica {
         }
 
         let mut wanted = slice.max_rows.clamp(1, KEYS_MAX);
-        let (mut scanned, ()) =
-            try_join(self.scan_all(head.clone(), copies), walk.extend(wanted)).await?;
         loop {
+            walk.extend(wanted).await?;
+            let heads = walk.heads.clone().into_iter();
+            let heads =
+                try_join_all(heads.map(|(start, end)| self.scan_all(start..end, copies))).await?;
+
             walk.covered.sort_by(|left, right| left.start.cmp(&right.start));
             let snapshot =
                 self.snapshot([std::slice::from_ref(&head), &walk.covered].concat()).await?;
             let partitions = assemble(&snapshot, &walk.covered)?;
             let live: usize = partitions.values().map(|it| it.count_rows(slice.now)).sum();
             if live >= slice.max_rows || walk.must_end() {
-                scanned.append(&mut walk.entries);
+                let mut scanned = std::mem::take(&mut walk.entries);
+                scanned.extend(heads.into_iter().flatten());
                 self.confirm(scanned, snapshot, copies).await?;
                 return Ok(View { partitions, reached: walk.reached(), bytes: walk.bytes });
             }
 
             // Some keys were no live rows.
             wanted = (wanted * 4).min(KEYS_MAX);
-            walk.extend(wanted).await?;
         }
     }
 
@@ -204,6 +228,9 @@ impl Walk<'_> {
         }
 
         let Some(mut span) = self.remaining.pop_front() else { return };
+        let head = head_before(&span.start);
+        self.heads.insert(head.start, head.end);
+
         if let Some(next) = next {
             let rest = next.start..next.end.unwrap_or_else(|| span.end.clone());
             if self.is_reversed {
@@ -219,7 +246,7 @@ impl Walk<'_> {
     }
 
     fn must_end(&self) -> bool {
-        self.remaining.front().is_none_or(|span| !(self.is_in_reach)(&span.start))
+        self.remaining.front().is_none_or(|span| !(self.has_same_replicas)(&span.start))
             || self.entries.len() >= KEYS_MAX
             || self.bytes >= BYTES_MAX
             || Instant::now() >= self.deadline

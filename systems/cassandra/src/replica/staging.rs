@@ -7,20 +7,21 @@
 //! 2. Merge its parts into their rows.
 //! 3. Remove the staged value.
 //!
-//! A replica that has one of the rows thus has the whole write. While a replica is down, the steps
-//! wait for a quorum, and only quorum reads are sure to see all rows or none.
+//! No replica receives a row before all have the staged value, so each sees the whole write or none
+//! of it. While a replica is down, the steps wait for a quorum, and only quorum reads are isolated.
 
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use quorate_core::NodeId;
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{Context, Store};
+use quorate_replication::leaderless::{Context, Scan, Store};
 use tokio::time::sleep;
 
-use super::writes::{Change, locate};
-use super::{Replica, Spread, run_all};
+use super::writes::{Change, KEY_OVERHEAD_BYTES, locate};
+use super::{Replica, Spread, entry_bytes, run_all};
 use crate::call::Outcome;
+use crate::error::Error;
 use crate::key::PartitionKey;
 use crate::mutation::Update;
 use crate::partition::Part;
@@ -41,6 +42,9 @@ impl Replica {
         let taken = Arc::new(OnceLock::new());
         let chosen = Arc::clone(&taken);
         let staging = self.request(move |store, now| {
+            if !spread.has_quorum {
+                check_backlog(store, &key)?;
+            }
             let slot = free_slot(store, &key, spread.from);
             let seen = store.peek(&slot).seen;
             let request = store.replace(now, slot.clone(), value.clone(), seen, spread.copies)?;
@@ -79,7 +83,7 @@ impl Replica {
         self.unstage(slot, seen, Copies::All).await
     }
 
-    /// Returns the versions that are unfolded.
+    /// Merges the staged values into their rows. Returns the context that removes these values.
     async fn unfold(&self, key: &PartitionKey, slot: &Bytes, copies: Copies) -> Outcome<Context> {
         let found = self.get(slot.clone(), copies).await?;
         for value in found.values {
@@ -111,7 +115,21 @@ impl Replica {
     }
 }
 
-/// Prefers low slots. Each new key would leave a tombstone of the store, for reads to pass over.
+/// Without a quorum, nothing is unfolded, and every read of the partition pays for the backlog.
+fn check_backlog(store: &Store, key: &PartitionKey) -> Outcome<()> {
+    let scan = Scan::new(key.batches());
+    let sizes = store
+        .peek_range(&scan)
+        .map(|(slot, found)| KEY_OVERHEAD_BYTES + entry_bytes(&slot, &found));
+    if sizes.sum::<usize>() > BACKLOG_BYTES_MAX {
+        let problem = "too many writes of several rows to this partition wait for a quorum";
+        let remedy = "start its replicas, or write single rows";
+        return Err(Error::Overloaded(format!("{problem}: {remedy}")).into());
+    }
+    Ok(())
+}
+
+/// Reuses low numbers, because each used slot leaves a tombstone that reads must skip.
 fn free_slot(store: &Store, key: &PartitionKey, node: NodeId) -> Bytes {
     let mut slots: u64 = 1;
     loop {
@@ -122,3 +140,6 @@ fn free_slot(store: &Store, key: &PartitionKey, node: NodeId) -> Bytes {
         slots = slots.saturating_add(slots.div_ceil(4));
     }
 }
+
+/// With one more write and a full row, this still fits into a value of the store.
+const BACKLOG_BYTES_MAX: usize = 2 << 20;

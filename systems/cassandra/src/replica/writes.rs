@@ -16,7 +16,7 @@ use crate::mutation::Update;
 use crate::partition::{Extent, Part, Partition, VALUE_BYTES_MAX};
 use crate::value::sortable::end_of;
 
-/// The replicas that a write must reach, and those that it can.
+/// The copies that a write needs, and whether a quorum or all replicas are up.
 #[derive(Clone, Copy)]
 pub(crate) struct Spread {
     /// This node.
@@ -241,5 +241,5 @@ pub(super) fn check_room(
 }
 
 /// As in `Status::bytes`.
-const KEY_OVERHEAD_BYTES: usize = 250;
+pub(super) const KEY_OVERHEAD_BYTES: usize = 250;
 const SHARED_BYTES_MAX: usize = 1024;

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use futures::future::join_all;
 use quorate_partitioning::CassandraMurmur3;
 use tokio::sync::SemaphorePermit;
+use tokio::time::timeout;
 
 use super::paging::Page;
 use crate::clock::wall_seconds;
-use crate::error::{Result, invalid, unsupported};
+use crate::error::{Error, Result, invalid, unsupported};
 use crate::key::{PartitionKey, token_span};
 use crate::level::Level;
 use crate::node::Node;
@@ -148,7 +149,10 @@ impl<'a> Reading<'a> {
                 return Ok(ControlFlow::Continue(()));
             }
 
-            self.enter_bulkhead().await;
+            let waiting = timeout(self.node.options.request_timeout, self.enter_bulkhead());
+            waiting
+                .await
+                .map_err(|_| Error::Overloaded("too many large reads are running".into()))?;
             portion = self.read(key, slice.clone()).await?;
         }
     }
