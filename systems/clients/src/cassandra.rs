@@ -2,8 +2,11 @@
 
 mod cluster;
 mod durability;
+mod growth;
+mod history;
 mod partition;
 mod statements;
+mod time_series;
 mod timeouts;
 
 use self::cluster::{Cluster, SCRIPT_SECONDS};
@@ -77,6 +80,10 @@ const GROUPS: &[Group] = &[
         nodes: 5,
         cases: Cases::Client { script: "with_node.js", modes: &["plain", "prepared"] },
     },
+    Group { name: "cqlengine", nodes: 5, cases: Cases::Script("models.py") },
+    Group { name: "mapper", nodes: 5, cases: Cases::Script("mapper.js") },
+    Group { name: "time-series", nodes: 3, cases: Cases::Faults(time_series::check) },
+    Group { name: "growth", nodes: 3, cases: Cases::Faults(growth::check) },
     Group { name: "ring", nodes: 5, cases: Cases::Script("ring.py") },
     Group { name: "durability", nodes: 3, cases: Cases::Faults(durability::check) },
     Group { name: "durability-of-five", nodes: 5, cases: Cases::Faults(durability::check) },

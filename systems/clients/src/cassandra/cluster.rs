@@ -25,8 +25,9 @@ pub(super) struct Cluster<'a> {
 }
 
 struct Node {
-    peer_port: u16,
     http_port: u16,
+    /// The arguments with which the node finds its cluster, at every start.
+    discovery: String,
 }
 
 impl<'a> Cluster<'a> {
@@ -37,12 +38,13 @@ impl<'a> Cluster<'a> {
         directory: &'a Path,
         count: u64,
     ) -> Result<Self, String> {
+        let peers = (1..=count).map(new_peer).collect::<Vec<_>>().join(",");
         let mut nodes = BTreeMap::new();
         for id in 1..=count {
-            let peer_port = free_port();
-            let http_port = free_port();
-            nodes.insert(id, Node { peer_port, http_port });
+            let discovery = format!("--peers {peers}");
+            nodes.insert(id, Node { http_port: free_port(), discovery });
         }
+
         let client_port = free_port();
         let mut cluster = Self {
             server,
@@ -59,22 +61,42 @@ impl<'a> Cluster<'a> {
 
     /// Starts nodes, and waits until they are ready.
     pub(super) fn start(&mut self, ids: &[u64]) -> Result<(), String> {
-        let peers = self.nodes.iter().map(|(id, it)| format!("{id}=127.0.0.{id}:{}", it.peer_port));
-        let peers = peers.collect::<Vec<_>>().join(",");
         for &id in ids {
-            let mut command = process::isolated(self.server, self.directory);
-            command.args(["--id", &id.to_string(), "--peers", &peers, "--faults"]);
-            command.args(["--listen", &format!("127.0.0.{id}:{}", self.client_port)]);
-            command.args(["--http", &format!("127.0.0.1:{}", self.nodes[&id].http_port)]);
-            // Tombstones are dropped while the cases run.
-            command.args(["--sweep-interval-ms", "2000", "--data"]).arg(self.data(id));
-            self.processes.start(id, &mut command)?;
+            self.spawn(id)?;
         }
+        self.wait_until_ready(ids)
+    }
+
+    /// Starts a new node that joins through `seed`, and does not wait for it.
+    pub(super) fn add(&mut self, id: u64, seed: u64) -> Result<(), String> {
+        let discovery = format!("--peers {} --seed {}", new_peer(id), self.client_address(seed));
+        self.nodes.insert(id, Node { http_port: free_port(), discovery });
+        self.spawn(id)
+    }
+
+    /// Forgets a node that has left the ring, and returns its process.
+    pub(super) fn remove(&mut self, id: u64) -> Result<Process, String> {
+        self.nodes.remove(&id);
+        self.processes.take(id)
+    }
+
+    pub(super) fn spawn(&mut self, id: u64) -> Result<(), String> {
+        let node = &self.nodes[&id];
+        let mut command = process::isolated(self.server, self.directory);
+        command.args(["--id", &id.to_string(), "--faults"]).args(node.discovery.split(' '));
+        command.args(["--listen", &self.client_address(id)]);
+        command.args(["--http", &format!("127.0.0.1:{}", node.http_port)]);
+        // Tombstones are dropped while the cases run.
+        command.args(["--sweep-interval-ms", "2000", "--data"]).arg(self.data(id));
+        self.processes.start(id, &mut command)
+    }
+
+    pub(super) fn wait_until_ready(&mut self, ids: &[u64]) -> Result<(), String> {
         for id in ids {
             wait::until(RECOVERY_SECONDS, || {
                 self.processes.ensure_running()?;
-                let status = http::status(self.nodes[id].http_port, "GET /readyz", "")?;
-                ensure(status == 200, &format!("n{id} is not ready"))
+                let answer = http::text(self.nodes[id].http_port, "GET /readyz")?;
+                ensure(answer.starts_with("HTTP/1.1 200"), &format!("n{id} is not ready: {answer}"))
             })?;
         }
         Ok(())
@@ -95,6 +117,21 @@ impl<'a> Cluster<'a> {
         let mut command = self.scripts.command(name, self.directory);
         command.arg(format!("127.0.0.{id}")).arg(self.client_port.to_string());
         Process::start(name, command.args(line.split_whitespace()))
+    }
+
+    /// Starts a subcommand of the server, such as `status`, which asks node `id`.
+    pub(super) fn tool(&self, id: u64, line: &str) -> Result<Process, String> {
+        let mut command = process::isolated(self.server, self.directory);
+        command.args(line.split(' ')).args(["--host", &self.client_address(id)]);
+        Process::start("tool", &mut command)
+    }
+
+    /// Returns the value of a metric that has one series.
+    pub(super) fn metric(&self, id: u64, name: &str) -> Result<u64, String> {
+        let text = http::text(self.nodes[&id].http_port, "GET /metrics")?;
+        let line = text.lines().find(|line| line.starts_with(name));
+        let value = line.and_then(|line| line.rsplit(' ').next()?.parse().ok());
+        value.ok_or_else(|| format!("n{id} has no metric {name}"))
     }
 
     /// Sends statements to one node, with a consistency level and without retries.
@@ -121,6 +158,15 @@ impl<'a> Cluster<'a> {
     pub(super) fn data(&self, id: u64) -> PathBuf {
         self.directory.join(format!("n{id}"))
     }
+
+    fn client_address(&self, id: u64) -> String {
+        format!("127.0.0.{id}:{}", self.client_port)
+    }
+}
+
+/// Returns an entry of `--peers` with a free port.
+fn new_peer(id: u64) -> String {
+    format!("{id}=127.0.0.{id}:{}", free_port())
 }
 
 const CREATE_KEYSPACE: &str =

@@ -13,6 +13,7 @@ pub(super) fn check(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<()
     report.case("the majority takes writes at ONE", write(cluster, 1, MAJORITY, MAJORITY_ROWS));
     report.case("the minority takes writes at ONE", write(cluster, 3, MINORITY, MINORITY_ROWS));
     report.case("the majority serves QUORUM", expect(cluster, 2, "QUORUM", MAJORITY_ROWS));
+    report.case("only the majority can change the schema", change_schema(cluster));
 
     cluster.reconnect(3)?;
     for id in cluster.ids() {
@@ -36,6 +37,13 @@ fn refuse(cluster: &Cluster<'_>) -> Result<(), String> {
     })?;
     let rows = cluster.rows(3, "ONE", &[&format!("SELECT k FROM shop.probes WHERE k = {key}")])?;
     ensure(rows.is_empty(), "the refused write was applied")
+}
+
+/// If the refused `DROP` took effect after the healing, the later cases would miss their table.
+fn change_schema(cluster: &Cluster<'_>) -> Result<(), String> {
+    let answers = cluster.ask(3, "ONE", &["DROP TABLE shop.t"])?;
+    ensure(matches!(answers[0], Answer::Error(_)), "the minority has dropped a table")?;
+    cluster.rows(1, "ONE", &["CREATE TABLE shop.added (k int PRIMARY KEY)"]).map(drop)
 }
 
 fn write(cluster: &Cluster<'_>, id: u64, texts: &[&str], rows: &[&str]) -> Result<(), String> {

@@ -42,12 +42,16 @@ def case(check: Callable[..., None]) -> Callable[..., None]:
 
 def run_cases(*arguments: object) -> None:
     for check in CASES:
-        failure = None
-        try:
-            check(*arguments)
-        except Exception:
-            failure = traceback.format_exc(limit=2)
-        print(json.dumps({"name": check.__name__.replace("_", " "), "failure": failure}))
+        judge(check.__name__.replace("_", " "), check, *arguments)
+
+
+def judge(name: str, check: Callable[..., None], *arguments: object) -> None:
+    failure = None
+    try:
+        check(*arguments)
+    except Exception:
+        failure = traceback.format_exc(limit=2)
+    print(json.dumps({"name": name, "failure": failure}), flush=True)
 
 
 def expect(found: object, expected: object) -> None:

@@ -1,11 +1,14 @@
 """Compares the tokens and the replicas that the driver computes with those of the server."""
 
 import random
+import sys
 
+from cassandra import ConsistencyLevel
 from cassandra.cluster import Session
 from cassandra.metadata import Murmur3Token
+from cassandra.query import SimpleStatement
 
-from driver import case, connect, expect, run, run_cases
+from driver import case, connect, eventually, expect, judge, run, run_cases
 
 KEYS_PER_QUERY = 5000
 
@@ -29,7 +32,8 @@ def compare_replicas(session: Session, keyspace: str, count: int, factor: int) -
             computed = frozenset(host.address for host in metadata.get_replicas(keyspace, row.key))
             expect(frozenset(row.replicas), computed)
             replica_sets.add(computed)
-    expect([len(replicas) for replicas in replica_sets], [factor] * len(metadata.all_hosts()))
+    expect({len(replicas) for replicas in replica_sets}, {factor})
+    expect(set().union(*replica_sets), {host.address for host in metadata.all_hosts()})
 
 
 @case
@@ -48,6 +52,28 @@ def other_factors_and_strategies_agree_too(session: Session) -> None:
 
 
 @case
+def a_raised_factor_reaches_the_driver_and_the_new_replicas(session: Session) -> None:
+    replication = {"class": "SimpleStrategy", "replication_factor": 1}
+    session.execute(f"CREATE KEYSPACE raised WITH replication = {replication}")
+    session.execute("CREATE TABLE raised.t (k int PRIMARY KEY)")
+    for key in range(200):
+        session.execute("INSERT INTO raised.t (k) VALUES (%s)", [key])
+
+    replication["replication_factor"] = 3
+    session.execute(f"ALTER KEYSPACE raised WITH replication = {replication}")
+    scan = SimpleStatement("SELECT k FROM raised.t", consistency_level=ConsistencyLevel.ONE)
+    metadata = session.cluster.metadata
+    for host in metadata.all_hosts():
+        expect(sorted(row.k for row in session.execute(scan, host=host)), list(range(200)))
+
+    query = "SELECT replicas FROM system.endpoints WHERE keyspace_name = 'raised' AND key = 0x00"
+    for host in metadata.all_hosts():
+        eventually(lambda: len(session.execute(query, host=host).one().replicas) == 3)
+    eventually(lambda: len(metadata.get_replicas("raised", b"\0")) == 3)
+    compare_replicas(session, "raised", 5000, 3)
+
+
+@case
 def rows_with_composite_keys_have_the_token_of_their_routing_key(session: Session) -> None:
     session.execute("CREATE TABLE pairs (a text, b bigint, PRIMARY KEY ((a, b)))")
     insert = session.prepare("INSERT INTO pairs (b, a) VALUES (?, ?)")
@@ -63,4 +89,24 @@ def cases() -> None:
     run_cases(connect("shop"))
 
 
-run(cases)
+def compare_ring(session: Session, addresses: set[str]) -> None:
+    """Nothing here refreshes the metadata, so the driver depends on the server's events."""
+    metadata = session.cluster.metadata
+
+    def has_followed() -> bool:
+        owners = metadata.token_map.token_to_host_owner.values()
+        views = [metadata.all_hosts(), owners, session.get_pool_state()]
+        return all({host.address for host in hosts} == addresses for hosts in views)
+
+    eventually(has_followed)
+    compare_replicas(session, "shop", 1000, 3)
+
+
+def follow() -> None:
+    session = connect("shop")
+    for line in sys.stdin:
+        name = f"the token map of the Python driver follows to the nodes {line.strip()}"
+        judge(name, compare_ring, session, {f"127.0.0.{node}" for node in line.split()})
+
+
+run(cases, follow)

@@ -33,7 +33,8 @@ def terminated(command: str) -> str:
 def answer(output: str) -> dict[str, object]:
     if not output:
         return {"rows": []}
-    table = re.fullmatch(r"[^\n]*\n[-+]+\n(.*)\(\d+ rows\)", output, re.DOTALL)
+    # The result of a conditional write has no count of rows.
+    table = re.fullmatch(r"[^\n]*\n[-+]+\n(.*?)(\(\d+ rows\))?", output, re.DOTALL)
     if table:
         return {"rows": [" ".join(row.split()) for row in table[1].splitlines() if row]}
     # The shell shows no code for a syntax error.
@@ -90,6 +91,19 @@ def copy_exports_each_row_once_by_ranges_of_tokens() -> None:
     )
     assert "40 rows exported" in outputs[-1], outputs[-1]
     expect(sorted(map(int, Path("keys.csv").read_bytes().split())), list(range(40)))
+
+
+@case
+def collections_are_shown_exported_and_imported() -> None:
+    *_, selected = cqlsh(
+        "CREATE TABLE shop.bags (k int PRIMARY KEY, l list<int>, m map<text, date>, s set<text>)",
+        "INSERT INTO shop.bags (k, l, m, s) VALUES (1, [2, 1], {'a': '2024-02-29'}, {'y', 'x'})",
+        "COPY shop.bags TO 'bags.csv'",
+        "UPDATE shop.bags SET l = l + [3], m = null, s = s + {'z'} WHERE k = 1",
+        "COPY shop.bags FROM 'bags.csv'",
+        "SELECT * FROM shop.bags",
+    )
+    expect(answer(selected), {"rows": ["1 | [2, 1] | {'a': 2024-02-29} | {'x', 'y'}"]})
 
 
 def cases() -> None:

@@ -3,31 +3,7 @@
 const assert = require("node:assert/strict");
 const { readFileSync } = require("node:fs");
 const { Client, concurrent, mapping, types } = require("cassandra-driver");
-
-const [host, port, operation] = process.argv.slice(2);
-const client = new Client({
-  contactPoints: [host],
-  protocolOptions: { port: Number(port) },
-  localDataCenter: "datacenter1",
-  keyspace: "shop",
-  queryOptions: { consistency: types.consistencies.quorum },
-});
-const PREPARED = { prepare: true };
-
-/**
- * Returns the rows of all pages.
- * @param {string} text
- * @param {unknown[] | object} [values]
- * @param {import("cassandra-driver").QueryOptions} [options]
- * @returns {Promise<unknown[][]>}
- */
-async function rowsOf(text, values = [], options = PREPARED) {
-  const rows = [];
-  for await (const row of await client.execute(text, values, options)) {
-    rows.push(row.values());
-  }
-  return rows;
-}
+const { OPTIONS, PREPARED, client, rowsOf, run, runCases } = require("./driver");
 
 /** @type {Record<string, () => Promise<void>>} */
 const CASES = {
@@ -81,10 +57,40 @@ const CASES = {
   async "a batch has the timestamp of its request"() {
     const query = "INSERT INTO t (k, c, v) VALUES (?, 1, 'x')";
     const batch = [2, 3].map((k) => ({ query, params: [k] }));
-    await client.batch(batch, { prepare: true, logged: false, timestamp: 42 });
-    await assert.rejects(client.batch(batch, PREPARED), { code: 0x2200 });
-    const rows = await rowsOf("SELECT writetime(v) FROM t WHERE k IN ?", [[2, 3]]);
-    assert.deepEqual(rows.map(String), ["42", "42"]);
+    for (const [logged, timestamp] of [[false, 42], [true, 43]]) {
+      await client.batch(batch, { prepare: true, logged, timestamp });
+      const rows = await rowsOf("SELECT writetime(v) FROM t WHERE k IN ?", [[2, 3]]);
+      assert.deepEqual(rows.map(Number), [timestamp, timestamp]);
+    }
+  },
+
+  async "one page has 682 rows of 3 KB"() {
+    await client.execute("CREATE TABLE large (k int PRIMARY KEY, v text)");
+    const written = Array.from({ length: 682 }, (_, k) => [k, "x".repeat(3000)]);
+    await concurrent.executeConcurrent(client, "INSERT INTO large (k, v) VALUES (?, ?)", written);
+    const page = await client.execute("SELECT * FROM large");
+    assert.deepEqual([page.rowLength, page.pageState], [682, null]);
+  },
+
+  async "a prepared statement stores no value as another type"() {
+    const text = "INSERT INTO retyped (k, v) VALUES (1, ?)";
+    const insert = () => client.execute(text, [100], PREPARED);
+    await client.execute("CREATE TABLE retyped (k int PRIMARY KEY, v bigint)");
+    await insert();
+    await client.execute("DROP TABLE retyped");
+    await client.execute("CREATE TABLE retyped (k int PRIMARY KEY, v double)");
+
+    // Another client prepares the same text, which must not revive the first client's id.
+    const other = new Client(OPTIONS);
+    await other.execute(text, [100], PREPARED).finally(() => other.shutdown());
+    await client.execute("DELETE FROM retyped WHERE k = 1");
+
+    // The attempts reach each replica, before and after the driver has prepared there again.
+    for (let attempt = 0; attempt < 10; attempt++) {
+      const expected = await insert().then(() => [[100]], () => []);
+      assert.deepEqual(await rowsOf("SELECT v FROM retyped"), expected);
+      await client.execute("DELETE FROM retyped WHERE k = 1");
+    }
   },
 
   async "concurrent writes to one partition all return in a stream"() {
@@ -108,12 +114,9 @@ const CASES = {
 };
 
 /** @returns {Promise<void>} */
-async function runCases() {
+async function cases() {
   await client.execute("CREATE TABLE t (k int, c int, v text, PRIMARY KEY (k, c))");
-  for (const [name, check] of Object.entries(CASES)) {
-    const failure = await check().then(() => null, String);
-    console.log(JSON.stringify({ name, failure }));
-  }
+  await runCases(CASES);
 }
 
 /**
@@ -148,11 +151,8 @@ function show(cell) {
   return String(cell);
 }
 
-/** @type {Record<string, () => Promise<void>>} */
-const OPERATIONS = {
-  cases: runCases,
+run({
+  cases,
   plain: () => answerLines({}),
   prepared: () => answerLines({ prepare: true, fetchSize: 2 }),
-};
-
-client.connect().then(OPERATIONS[operation]).finally(() => client.shutdown());
+});

@@ -4,15 +4,17 @@ import math
 import time
 import uuid
 from datetime import datetime
+from decimal import Decimal
 from unittest import TestCase
 
-from cassandra import AlreadyExists, ConsistencyLevel, InvalidRequest, Unavailable
+from cassandra import AlreadyExists, ConsistencyLevel, DriverException, InvalidRequest, Unavailable
 from cassandra.cluster import ResultSet, Session
 from cassandra.concurrent import execute_concurrent_with_args
+from cassandra.metadata import Murmur3Token
 from cassandra.policies import FallthroughRetryPolicy
 from cassandra.protocol import SyntaxException
 from cassandra.query import UNSET_VALUE, BatchStatement, BatchType, SimpleStatement
-from cassandra.util import uuid_from_time
+from cassandra.util import Date, Time, uuid_from_time
 
 from driver import answer_lines, case, connect, eventually, expect, run, run_cases
 
@@ -29,6 +31,15 @@ VALUES: dict[str, list[object]] = {
     "timestamp": [datetime(1900, 1, 1), datetime(1970, 1, 1), datetime(2100, 1, 1, 1, 1, 1, 5000)],
     "uuid": [uuid.UUID(int=number << 120, version=4) for number in (0, 127, 128, 255)],
     "timeuuid": [uuid_from_time(seconds, 1, 1) for seconds in range(0, 3000, 300)],
+    "ascii": ["A", "a", "a'b"],
+    "tinyint": [-128, -1, 0, 127],
+    "smallint": [-(2**15), -1, 0, 256, 2**15 - 1],
+    "varint": [-(10**30), -129, -128, -1, 0, 127, 128, 10**30],
+    "float": [-math.inf, -0.5, 0.0, 2.0**100],
+    "decimal": [Decimal(text) for text in ("-1e30", "-1.5", "-1.25", "0", "0.001", "9.5", "10")],
+    "date": [Date("1900-01-01"), Date("1970-01-01"), Date("2024-02-29")],
+    "time": [Time(0), Time(1), Time("23:59:59.999999999")],
+    "inet": ["::1", "127.0.0.2", "127.0.0.10"],
 }
 
 
@@ -119,23 +130,51 @@ def the_timestamp_comes_from_the_client_or_else_from_the_server(session: Session
 
 @case
 def a_batch_mixes_prepared_and_plain_statements(session: Session) -> None:
-    batch = BatchStatement(BatchType.UNLOGGED)
-    batch.add(session.prepare("INSERT INTO t (k, c, v) VALUES (?, ?, ?)"), (5, 1, "a"))
-    batch.add("UPDATE t SET v = 'b' WHERE k = 6 AND c = 1")
-    session.execute(batch)
-    expect(column(session.execute("SELECT v FROM t WHERE k IN (5, 6)")), ["a", "b"])
-    batch.batch_type = BatchType.LOGGED
-    with raises(InvalidRequest):
+    for row, kind in enumerate([BatchType.UNLOGGED, BatchType.LOGGED]):
+        batch = BatchStatement(kind)
+        batch.add(session.prepare("INSERT INTO t (k, c, v) VALUES (?, ?, ?)"), (5, row, "a"))
+        batch.add("UPDATE t SET v = 'b' WHERE k = 6 AND c = %s", [row])
         session.execute(batch)
+    expect(column(session.execute("SELECT v FROM t WHERE k IN (5, 6)")), ["a", "a", "b", "b"])
 
 
 @case
-def a_scan_continues_at_another_node_for_each_page(session: Session) -> None:
+def a_prepared_statement_stores_no_value_as_another_type(session: Session) -> None:
+    text = "INSERT INTO retyped (k, v) VALUES (1, ?)"
+    session.execute("CREATE TABLE retyped (k int PRIMARY KEY, v bigint)")
+    outdated = session.prepare(text)
+    session.execute("DROP TABLE retyped")
+    session.execute("CREATE TABLE retyped (k int PRIMARY KEY, v double)")
+    for host in session.cluster.metadata.all_hosts() * 2:
+        with raises(DriverException):
+            session.execute(outdated, [100], host=host)
+    expect(column(session.execute("SELECT v FROM retyped")), [])
+
+    session.execute(session.prepare(text), [100])
+    expect(column(session.execute("SELECT v FROM retyped")), [100.0])
+
+
+@case
+def prepared_statements_survive_a_new_column_and_truncate(session: Session) -> None:
+    session.execute("CREATE TABLE altered (k int PRIMARY KEY, v text)")
+    insert = session.prepare("INSERT INTO altered (k, v) VALUES (?, ?)")
+    select = session.prepare("SELECT * FROM altered")
+    session.execute(insert, [1, "old"])
+    session.execute("ALTER TABLE altered ADD a int")
+    session.execute("TRUNCATE altered")
+    session.execute(insert, [2, "new"])
+    for host in session.cluster.metadata.all_hosts():
+        expect([(row.k, row.v) for row in session.execute(select, host=host)], [(2, "new")])
+
+
+@case
+def a_scan_in_token_order_continues_at_another_node_for_each_page(session: Session) -> None:
     session.execute("CREATE TABLE pages (k int, c int, PRIMARY KEY (k, c))")
     written = [(k, c) for k in range(300) for c in range(1 + k % 9)]
     insert = session.prepare("INSERT INTO pages (k, c) VALUES (?, ?)")
     insert.consistency_level = ConsistencyLevel.ALL
     execute_concurrent_with_args(session, insert, written, concurrency=50)
+    written.sort(key=lambda row: Murmur3Token.hash_fn(row[0].to_bytes(4, "big")))
     hosts = session.cluster.metadata.all_hosts()
     for level in (ConsistencyLevel.ONE, ConsistencyLevel.QUORUM, ConsistencyLevel.ALL):
         scan = SimpleStatement("SELECT * FROM pages", fetch_size=37, consistency_level=level)
@@ -148,9 +187,10 @@ def a_scan_continues_at_another_node_for_each_page(session: Session) -> None:
             state = page.paging_state
             if state is None:
                 break
-        expect(sorted(found), written)
+            expect(len(page.current_rows), 37)
+        expect(found, written)
     limited = SimpleStatement("SELECT * FROM pages LIMIT 100", fetch_size=37)
-    expect(len(set(session.execute(limited))), 100)
+    expect(list(session.execute(limited)), written[:100])
 
 
 @case
