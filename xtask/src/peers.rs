@@ -91,8 +91,10 @@ fn arguments<'a>(names: &[&'a str], quick: bool, json: bool) -> Vec<&'a str> {
     let mut arguments = vec!["run", "--release", "--manifest-path", MANIFEST];
     let whole = if let [name] = names { name.split('-').next() } else { None };
     // These families need none of the libraries that the others are compared with.
-    if let Some("coordination" | "etcd" | "kafka" | "node" | "replication" | "shop" | "zookeeper") =
-        whole
+    if let Some(
+        "cassandra" | "coordination" | "etcd" | "kafka" | "node" | "replication" | "shop"
+        | "zookeeper",
+    ) = whole
     {
         arguments.push("--no-default-features");
     }
@@ -151,6 +153,7 @@ mod tests {
         };
         assert_eq!(given(None, false, false), "--");
         for family in [
+            "cassandra",
             "etcd",
             "kafka",
             "kafka-kcat",

@@ -11,6 +11,7 @@
 
 #[cfg(any(feature = "libraries", feature = "shards"))]
 mod adapters;
+mod cassandra;
 mod check;
 #[cfg(feature = "libraries")]
 mod clocks;
@@ -148,6 +149,7 @@ fn record(name: &str, results: &Results) -> io::Result<()> {
 type Run = fn(bool) -> io::Result<Results>;
 
 const FAMILIES: &[(&str, Run)] = &[
+    ("cassandra", cassandra::run),
     #[cfg(feature = "libraries")]
     ("clocks", clocks::run),
     #[cfg(feature = "libraries")]

@@ -225,6 +225,7 @@ pub fn short(value: f64) -> String {
 /// Returns the description of the method. Its first item begins with the name of the family.
 pub fn method(family: &str) -> &'static str {
     match family {
+        "cassandra" => concat!("\n", include_str!("cassandra/method.md")),
         "clocks" => CLOCKS_NOTES,
         "consensus" => concat!("\n", include_str!("consensus/method.md")),
         "coordination" => COORDINATION_NOTES,
