@@ -197,7 +197,11 @@ impl Node {
         // Removals come first, because a replacement may have the address of its dead node.
         for &(id, address) in before.difference(&after) {
             self.report(format_args!("{id} at {address} has left the ring"));
-            self.announce(Event::RemovedNode(address));
+            // The Python driver keeps its old token map if a node reports its own removal. It
+            // rebuilds the map if it reconnects and then misses that node.
+            if id != self.id {
+                self.announce(Event::RemovedNode(address));
+            }
         }
         for &(id, address) in after.difference(&before) {
             if former.is_some() {
