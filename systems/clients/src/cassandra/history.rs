@@ -26,9 +26,17 @@ pub(super) fn judge(history: &str, report: &mut Report) {
 }
 
 fn check(history: &str) -> Result<Verdict, String> {
-    let history = lines::read(&Each(Register), history.as_bytes());
+    // A call is printed with its outcome, but the reader needs the order of time.
+    let mut events: Vec<_> = history.lines().collect();
+    events.sort_by_cached_key(|line| time_of(line));
+
+    let history = lines::read(&Each(Register), events.join("\n").as_bytes());
     let history = history.map_err(|error| error.to_string())?;
     Ok(Linearizable::by_key(Each(Register)).check(&history))
+}
+
+fn time_of(line: &str) -> Option<u64> {
+    line.strip_suffix('}')?.rsplit_once(r#""time": "#)?.1.parse().ok()
 }
 
 /// Occurs once for each conditional write that was applied.

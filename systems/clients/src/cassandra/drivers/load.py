@@ -44,6 +44,8 @@ def repeat_until_input_ends(steps: list[Callable[[], None]]) -> None:
     is_over.set()
     for thread in threads:
         thread.join()
+    # The thread with which the driver reconnects may raise while the interpreter exits.
+    threading.excepthook = threading.__excepthook__
 
 
 def crash(failure: threading.ExceptHookArgs) -> None:
