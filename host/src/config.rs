@@ -61,7 +61,8 @@ pub struct Config {
     #[doc(hidden)]
     pub fork_remedy: Option<&'static str>,
     /// Set for a core that repairs a rollback itself. A rebuild then keeps the log and appends one
-    /// of these records: the one under the id of the peer that detected the rollback.
+    /// of these records: the one under the id of the peer that detected the rollback, or else the
+    /// one under its own id.
     #[doc(hidden)]
     pub rollback_records: BTreeMap<NodeId, Vec<u8>>,
     /// Set if the node runs on a host, which then provides the port, certificates and disk.

@@ -121,9 +121,18 @@ impl OwnDirectory {
         config: &Config,
         environment: &Environment,
     ) -> Result<(), StartError> {
+        let records = &config.rollback_records;
         if let Some(witness) = environment.rollback_witness()
-            && let Some(record) = config.rollback_records.get(&witness)
+            && let Some(record) = records.get(&witness).or_else(|| records.get(&config.node))
         {
+            // Without any peer, the core would take its old data for the whole cluster's.
+            if config.peers.len() == 1 && !records.contains_key(&witness) {
+                let reason = format!(
+                    "the directory is an old copy from before {witness} joined: list all members"
+                );
+                return Err(StartError::Invalid { key: "peers", reason });
+            }
+
             // The next `open` clears the rollback from the history, so the record must be durable
             // first.
             append_to_log(&config.place(), record).map_err(failed(config))?;

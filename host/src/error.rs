@@ -232,6 +232,10 @@ fn owner_remedy(found: &str, expected: &str) -> &'static str {
         return "keep the ids in `peers`, or list the first members in `ReplicaConfig::founders`; \
                 on a host, the members are fixed";
     }
+    if has_only_other_voters && matches!(without_voters(found), Some([_, "store", _])) {
+        return "keep the ids in `peers`, or list the first members in \
+                `leaderless::Config::replicas`; on a host, the members are fixed";
+    }
     if has_only_other_voters {
         return "the members are fixed, so keep the ids in `peers`, and give a new machine the id \
                 of the one that it replaces";

@@ -7,6 +7,7 @@
 
 mod authority;
 mod callers;
+mod change;
 mod combined;
 mod compaction;
 mod cursor;
@@ -38,7 +39,8 @@ pub use store::{Store, StoreStatus};
 /// Thread-free internals for the simulation and the fuzz targets. They may change at any time.
 #[doc(hidden)]
 pub mod simulated {
-    pub use super::combined::{Change, Combined, Setup, Write};
+    pub use super::change::Change;
+    pub use super::combined::{Combined, Setup, Write};
     pub use super::packet::Packet;
     pub use super::roster::{Member, RolesRecord, Roster};
     pub use super::stores::Stores;

@@ -19,3 +19,4 @@ mod moves;
 mod properties;
 mod scripts;
 mod simulation;
+mod store_members;

@@ -323,7 +323,7 @@ impl Log {
 }
 
 /// Repeats a change while its outcome is unknown, as the manual says.
-async fn finish(change: impl AsyncFn() -> Result<(), RequestError>) {
+pub(crate) async fn finish(change: impl AsyncFn() -> Result<(), RequestError>) {
     until(async || match change().await {
         Ok(()) => true,
         Err(RequestError::Unknown { .. }) => false,
@@ -333,12 +333,12 @@ async fn finish(change: impl AsyncFn() -> Result<(), RequestError>) {
 }
 
 #[track_caller]
-fn refused(outcome: Result<(), RequestError>, text: &str) {
+pub(crate) fn refused(outcome: Result<(), RequestError>, text: &str) {
     let error = outcome.unwrap_err();
     assert!(matches!(&error, RequestError::Refused { reason } if reason.contains(text)), "{error}");
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     if from.is_file() {
         fs::copy(from, to).unwrap();
         return;

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use quorate_core::{Bytes, Instant};
 use quorate_host::{Application, Caller, Environment};
 
-use super::combined::{Change, Combined};
+use super::change::Change;
+use super::combined::Combined;
 use super::status::View;
 use super::{AppendError, Appended};
 use crate::Copies;
@@ -79,24 +80,9 @@ impl Callers {
         }
     }
 
-    /// Dials the members, and a node that is about to join. Removed nodes are not dialed and dial
-    /// nobody, but either side may call to learn of the removal.
     pub(super) fn update_peers(&self, core: &Combined) {
-        let mut peers = core.roster().peers(&core.setup.peers);
-        let mut candidate = None;
-        if let Some(change @ Change::Add { node, address }) = &self.change {
-            peers.insert(*node, address.clone());
-            // The node dials too, and an answer on its own connection would hide a wrong address.
-            candidate = (!core.has_applied(change)).then_some(*node);
-        }
-        self.environment.set_candidate(candidate);
-
-        let mut guests = core.roster().removed.clone();
-        if core.is_removed() {
-            guests.extend(std::mem::take(&mut peers).into_keys());
-        }
-        self.environment.set_guests(guests);
-        self.environment.set_peers(&peers);
+        let pending = self.change.as_ref().filter(|change| !core.has_applied(change));
+        core.membership().connect(&self.environment, pending);
     }
 
     /// Runs once per heartbeat interval. Retries or expires queued appends, and updates the

@@ -19,7 +19,7 @@ use quorate_core::{
 };
 
 use self::membership::Probe;
-pub use self::membership::{Change, Setup};
+pub use self::membership::Setup;
 use super::packet::{Content, Packet};
 use super::roster::{RolesRecord, Roster};
 use crate::primary::{self, Answer, Delivery, Query, Replica, Roles, Status};

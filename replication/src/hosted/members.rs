@@ -1,15 +1,12 @@
 //! Adds and removes the members of a running log. `combined/membership.rs` has the protocol.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use quorate_core::{NodeId, Timer as _};
 use quorate_host::RequestError;
-use quorate_host::internal::AddressError;
-use tokio::sync::oneshot;
 
 use super::Replica;
-use super::combined::Change;
+use super::change::{self, Change, PROBE_INTERVAL, unfinished};
 
 /// The condition that ends a series of probes.
 #[derive(Clone, Copy, PartialEq)]
@@ -63,14 +60,7 @@ impl Replica {
         node: NodeId,
         address: impl ToString,
     ) -> Result<(), RequestError> {
-        let address = address.to_string();
-        if address.len() > ADDRESS_BYTES_MAX {
-            let reason = format!("an address has at most {ADDRESS_BYTES_MAX} bytes");
-            return Err(RequestError::refused(reason));
-        }
-        AddressError::check(&address).map_err(RequestError::refused)?;
-
-        self.change(Change::Add { node, address }).await?;
+        self.change(Change::add(node, address.to_string())?).await?;
         self.wait_for(move |view| view.roles.as_ref()?.in_sync.get(&node).map(drop)).await
     }
 
@@ -93,26 +83,16 @@ impl Replica {
         self.view.borrow().roster.members.keys().copied().collect()
     }
 
-    /// Runs the change on the replica's runtime, which has timers and cleans up after a caller that
-    /// has dropped its future.
     async fn change(&self, change: Change) -> Result<(), RequestError> {
-        if self.running.environment().part().is_some() {
-            return Err(RequestError::refused(FIXED_ON_HOST));
-        }
-
-        // The core has one probe.
-        let turn = self.changing.clone().lock_owned().await;
-        let (sender, outcome) = oneshot::channel();
-        self.running.spawn(|running| {
+        change::run_detached(&self.running, &self.changing, |running| {
             let replica = Self { running, ..self.clone() };
             async move {
                 let outcome = replica.run_change(&change).await;
                 _ = replica.running.post(|core, callers, _| callers.set_change(core, None));
-                drop(turn);
-                _ = sender.send(outcome);
+                outcome
             }
-        });
-        outcome.await.map_err(|_| RequestError::unknown("the replica has stopped"))?
+        })
+        .await
     }
 
     async fn run_change(&self, change: &Change) -> Result<(), RequestError> {
@@ -196,24 +176,7 @@ impl Replica {
     }
 }
 
-/// A failure after the first step may have left a part of the change in effect.
-fn unfinished(error: RequestError) -> RequestError {
-    match error {
-        RequestError::Refused { reason } => RequestError::unknown(reason),
-        unknown @ RequestError::Unknown { .. } => unknown,
-        other => RequestError::unknown(other),
-    }
-}
-
-pub(super) const FIXED_ON_HOST: &str = "the members of a replica on a host are fixed: a new \
-                                        machine takes the id of the one that it replaces";
-
 const START_NEW_NODE: &str = "correct the address, or start the node there with the `founders` of \
                               the log and all members as its peers";
 
 const NO_QUORUM: &str = "too few nodes answer: start or remove dead members first";
-
-const PROBE_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Room for the longest DNS name with a port. Each record of the register repeats the addresses.
-const ADDRESS_BYTES_MAX: usize = 300;

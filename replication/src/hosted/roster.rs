@@ -169,7 +169,10 @@ impl fmt::Display for RolesRecord {
     }
 }
 
-fn take_id_after(last: Option<&NodeId>, input: &mut Bytes) -> Result<NodeId, DecodeError> {
+pub(super) fn take_id_after(
+    last: Option<&NodeId>,
+    input: &mut Bytes,
+) -> Result<NodeId, DecodeError> {
     let node = NodeId(varint::take("member", input)?);
     if last.is_some_and(|last| *last >= node) {
         return Err(DecodeError::OutOfRange { field: "member", found: node.0 });

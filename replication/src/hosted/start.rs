@@ -11,8 +11,8 @@ use quorate_wal::data_dir::DataDir;
 
 use super::Replica;
 use super::callers::Callers;
+use super::change::FIXED_ON_HOST;
 use super::combined::{Combined, Setup, Write};
-use super::members::FIXED_ON_HOST;
 use super::status::View;
 use super::stores::Stores;
 use crate::hosted::watch;

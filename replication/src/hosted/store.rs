@@ -1,27 +1,37 @@
 //! The async handle of a hosted leaderless store. Each call is sent to the driver's thread, where
 //! `callers` submits it to the core.
 
+mod addresses;
+mod agreement;
 mod callers;
+mod members;
 mod part;
+mod peers;
+mod plan;
+mod start;
 
 use std::fmt;
 use std::sync::Arc;
 
-use quorate_core::{Bytes, BytesMut, Wire as _};
+use quorate_core::Bytes;
 use quorate_host::internal::Part;
-use quorate_host::{Config, OnRollback, RequestError, Running, StartError, StopError};
+use quorate_host::{Config, RequestError, Running, StartError, StopError};
+use tokio::sync::Mutex;
 
+use self::agreement::LAYOUT_KEY;
 use self::callers::{Call, Callers, Operation};
+use self::peers::View;
 use crate::Copies;
 use crate::hosted::watch;
-use crate::leaderless::{self, Condition, ConfigError, Context, Failed, Found, Record, Refused};
+use crate::leaderless::{self, Context, Failed, Found, Page, Refused, Scan};
 
 /// One replica of a key-value store without a leader, with threads of its own. Cheap to clone. The
 /// [front page](crate) has an example.
 ///
-/// All [peers](Config::peers) are replicas. Their addresses may change across restarts, but their
-/// ids may not. Requests are queued while the core is at its limits. If the future of a write is
-/// dropped, the write may still take effect.
+/// Every member holds every key. The first members are the [peers](Config::peers), and
+/// [`add_member`](Self::add_member) and [`remove_member`](Self::remove_member) change them.
+/// Addresses may change across restarts. Requests are queued while the core is at its limits. If
+/// the future of a write is dropped, the write may still take effect.
 ///
 /// A start reads the whole log. While its disk is full, a node refuses writes, deletions and reads
 /// of changed keys. A lack of file handles or a deleted log has the same effect.
@@ -29,7 +39,9 @@ use crate::leaderless::{self, Condition, ConfigError, Context, Failed, Found, Re
 pub struct Store {
     running: Running<leaderless::Store, Callers>,
     settings: Arc<leaderless::Config>,
-    condition: watch::Receiver<Condition>,
+    view: watch::Receiver<View>,
+    /// Held while this node proposes layouts, so that it does not preempt itself.
+    changing: Arc<Mutex<()>>,
 }
 
 /// The state of a hosted store. Its `Display` is one line for a log.
@@ -50,12 +62,16 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// See [`StartError`]. A directory that was created with other peers is refused.
+    /// See [`StartError`]. A directory that was created with other founders is refused.
     pub async fn start(config: Config) -> Result<Self, StartError> {
         Self::start_with(config, |_| {}).await
     }
 
     /// Like [`start`](Self::start), but `tune` can change the timeouts and limits.
+    ///
+    /// If the peers are not the members with which the store began, name these founders in
+    /// [`replicas`](leaderless::Config::replicas). That implies `is_joining`: on an empty
+    /// directory, the node waits until a member contacts it.
     ///
     /// # Errors
     ///
@@ -64,70 +80,26 @@ impl Store {
         config: Config,
         tune: impl FnOnce(&mut leaderless::Config),
     ) -> Result<Self, StartError> {
-        let settings = settings(&config, tune)?;
-        Self::launch(config, settings).await
-    }
-
-    async fn launch(mut config: Config, settings: leaderless::Config) -> Result<Self, StartError> {
-        if let Err(ConfigError::Invalid { key, rule }) = settings.check() {
-            return Err(StartError::Invalid { key, reason: rule.to_owned() });
-        }
-
-        let settings = Arc::new(settings);
-        let mut core_config = leaderless::Config::clone(&settings);
-        let sender = watch::Sender::new(Condition::Refilling);
-        let condition = sender.subscribe();
-
-        // After a rollback, the host appends one of these records instead of emptying the log,
-        // because the log may hold the only copy of some writes.
-        for peer in config.peers.keys() {
-            let mut record = BytesMut::new();
-            Record::went_back(*peer).encode(&mut record);
-            config.rollback_records.insert(*peer, record.into());
-        }
-        config.on_rollback = OnRollback::Rebuild;
-
-        let protocol = config.name_with_peers("store");
-        let running = Running::start_streaming(config, &protocol, move |boot, records| {
-            core_config.has_lost_records |= boot.config.accept_lost_records;
-            if core_config.has_lost_records && !boot.environment.is_recovering() {
-                let warning = "each start rebuilds the replica: unset `accept_lost_records`";
-                boot.environment.set_warning("refill", Some(warning.to_owned()));
-            }
-            let callers = Callers::new(core_config.request_timeout, boot.environment, sender);
-            let mut core = leaderless::Store::new(core_config, records, boot.seed, boot.now)?;
-            callers.check_directory(&mut core);
-            callers.report_rollback(&core);
-            callers.publish(core.status().condition);
-            Ok((core, callers))
-        });
-        let running = running.await?;
-
-        // Keep checking, because a peer that can reveal a rollback may connect at any time.
-        running.each_second(|core, callers, _| {
-            callers.check_directory(core);
-            callers.report_rollback(core);
-        });
-        Ok(Self { running, settings, condition })
+        let settings = start::settings(&config, tune)?;
+        start::launch(config, settings).await
     }
 
     /// Waits until a replica with a new or restored directory has copied from all its peers,
-    /// however long that takes. Other replicas are ready at once.
+    /// however long that takes. A new node first waits for [`add_member`](Self::add_member). Other
+    /// replicas are ready at once.
     ///
     /// # Errors
     ///
-    /// If the replica has stopped, or knows that it is [outdated](Condition::Outdated).
+    /// If the replica has stopped, or knows that it is removed or
+    /// [outdated](leaderless::Condition::Outdated).
     pub async fn ready(&self) -> Result<(), Failed> {
         self.running.released().await.map_err(|error| self.failure(&error))?;
 
-        let after_rebuild = |condition: &Condition| {
-            if *condition == Condition::Refilling { None } else { Some(*condition) }
+        let after_rebuild = |view: &View| match view.readiness {
+            Err(Refused::Refilling) => None,
+            readiness => Some(readiness),
         };
-        match self.condition.clone().wait_for(after_rebuild).await {
-            Ok(Condition::Outdated) => Err(Refused::Outdated.into()),
-            Ok(_) => Ok(()),
-            Err(_) => Err(Failed::Stopped),
-        }
+        Ok(self.view.clone().wait_for(after_rebuild).await.map_err(|_| Failed::Stopped)??)
     }
 
     /// Reads `key` from the given number of replicas, returns the merged values, and repairs the
@@ -183,29 +155,65 @@ impl Store {
         self.call(key.as_ref(), Operation::Replace { value, seen }, copies).await
     }
 
+    /// Reads the first page of `scan` from the given number of replicas, in the order of the keys.
+    /// Each key has the guarantees of [`get`](Self::get), but a page is no snapshot.
+    ///
+    /// Continue with [`Page::next`] until it is `None`. Any page may be shorter than the limit, but
+    /// only the last one can be empty.
+    ///
+    /// # Errors
+    ///
+    /// See [`Failed`]. Members that run release 0.1.1 do not answer.
+    ///
+    /// # Examples
+    ///
+    /// ```rust,no_run
+    /// use quorate_replication::Copies;
+    /// use quorate_replication::hosted::Store;
+    /// use quorate_replication::leaderless::{Failed, Scan};
+    ///
+    /// async fn count_carts(store: &Store) -> Result<usize, Failed> {
+    ///     let mut count = 0;
+    ///     let mut next = Some(Scan::prefix("carts/"));
+    ///     while let Some(scan) = next {
+    ///         let page = store.range(scan, Copies::Quorum).await?;
+    ///         count += page.entries.len();
+    ///         next = page.next;
+    ///     }
+    ///     Ok(count)
+    /// }
+    /// ```
+    pub async fn range(&self, mut scan: Scan, copies: Copies) -> Result<Page, Failed> {
+        loop {
+            let found = self.submit(Bytes::new(), Operation::Scan(scan), copies).await?;
+            let mut page = *found.page.unwrap_or_default();
+            page.entries.retain(|(key, _)| key != LAYOUT_KEY);
+            match page.next {
+                Some(rest) if page.entries.is_empty() => scan = rest,
+                _ => return Ok(page),
+            }
+        }
+    }
+
     /// Returns up to `limit` keys of this replica with their values, in the order of their hashes.
     /// For the next page, pass the last key as `after`.
     ///
     /// A scan asks no peer, and includes writes that are not durable yet. Other requests wait while
-    /// a page is made.
+    /// a page is made. For ordered keys from a quorum, use [`range`](Self::range).
     ///
     /// # Errors
     ///
-    /// If the replica has stopped, or is not [complete](Condition::Complete).
+    /// If the replica has stopped, or is not [ready](Self::ready).
     pub async fn scan(
         &self,
         after: Option<&[u8]>,
         limit: usize,
     ) -> Result<Vec<(Bytes, Vec<Bytes>)>, Failed> {
         let after = after.map(<[u8]>::to_vec);
-        let page = self.running.with(move |core, _, _| match core.status().condition {
-            Condition::Refilling => Err(Refused::Refilling.into()),
-            Condition::Outdated => Err(Refused::Outdated.into()),
-            Condition::NoMember => Err(Refused::NoMember.into()),
-            Condition::Complete => {
-                let page = core.iter(after.as_deref()).take(limit);
-                Ok(page.map(|(key, found)| (key, found.values)).collect())
-            }
+        let page = self.running.with(move |core, callers, _| {
+            callers.peers.readiness(core)?;
+            let entries = core.iter(after.as_deref()).filter(|(key, _)| key != LAYOUT_KEY);
+            Ok(entries.take(limit).map(|(key, found)| (key, found.values)).collect())
         });
         page.await.map_err(|error| self.failure(&error))?
     }
@@ -246,7 +254,7 @@ impl Store {
         let host = self.running.status();
         let posted = self.running.post(move |core, _, _| {
             // The caller may have dropped its future.
-            _ = sender.send(StoreStatus { store: core.status(), stats: core.stats(), host });
+            _ = sender.send(StoreStatus { store: visible_status(core), stats: core.stats(), host });
         });
         posted.map_err(|_| Failed::Stopped)?;
         answer.await.map_err(|_| Failed::Stopped)
@@ -282,7 +290,18 @@ impl Store {
         copies: Copies,
     ) -> Result<Found, Failed> {
         self.settings.check_sizes(key, None)?;
-        let key = Bytes::copy_from_slice(key);
+        if key == LAYOUT_KEY {
+            return Err(Refused::Reserved.into());
+        }
+        self.submit(Bytes::copy_from_slice(key), operation, copies).await
+    }
+
+    async fn submit(
+        &self,
+        key: Bytes,
+        operation: Operation,
+        copies: Copies,
+    ) -> Result<Found, Failed> {
         let outcome = self.running.request(move |core, callers, called_at, caller| {
             callers.call(core, Call { key, operation, copies, called_at, caller });
         });
@@ -302,19 +321,9 @@ impl fmt::Display for StoreStatus {
     }
 }
 
-/// Applies `tune` to the default settings, and checks that it has not changed the replicas.
-fn settings(
-    config: &Config,
-    tune: impl FnOnce(&mut leaderless::Config),
-) -> Result<leaderless::Config, StartError> {
-    // Include this node even if `peers` omits it. The host has a clearer error for that mistake.
-    let replicas = config.peers.keys().copied().chain([config.node]);
-    let defaults = leaderless::Config::new(config.node, replicas);
-    let mut settings = defaults.clone();
-    tune(&mut settings);
-    if settings.id != defaults.id || settings.replicas != defaults.replicas {
-        let reason = "keep `id` and `replicas`, which follow from `node` and `peers`".to_owned();
-        return Err(StartError::Invalid { key: "replicas", reason });
-    }
-    Ok(settings)
+/// Returns the status without the reserved key.
+fn visible_status(core: &leaderless::Store) -> leaderless::Status {
+    let mut status = core.status();
+    status.keys -= usize::from(core.peek(LAYOUT_KEY).value().is_some());
+    status
 }

@@ -74,6 +74,8 @@ pub struct Config {
     /// deleted value reappears if its deletion was lost here and the peers have dropped the
     /// tombstone. Starting with an empty log avoids that risk. Default: `false`.
     pub has_lost_records: bool,
+    /// The key in which a hosted store agrees on its layouts. No size limit applies to it.
+    pub(crate) reserved_key: Option<&'static [u8]>,
 }
 
 impl Config {
@@ -96,6 +98,7 @@ impl Config {
             log_slack_bytes: 1 << 20,
             max_replaced_writers: 16,
             has_lost_records: false,
+            reserved_key: None,
         }
     }
 
@@ -125,6 +128,10 @@ impl Config {
     }
 
     pub(crate) fn check_sizes(&self, key: &[u8], value: Option<&[u8]>) -> Result<(), Refused> {
+        if self.reserved_key == Some(key) {
+            return Ok(());
+        }
+
         // A key that was written under a greater limit can still be read and deleted.
         let max_key_bytes = if value.is_some() { self.max_key_bytes } else { KEY_BYTES_MAX };
         let max_value_bytes = self.max_value_bytes;
@@ -163,7 +170,7 @@ quorate_core::serde_settings! {
         log_slack_bytes: u64,
         has_lost_records: bool,
     }
-    skipped { max_replaced_writers }
+    skipped { max_replaced_writers, reserved_key }
 }
 
 const KEY_BYTES_MAX: usize = 64 << 10;

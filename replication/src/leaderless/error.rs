@@ -160,6 +160,9 @@ pub enum Refused {
     /// The key of a `prepare` or an `accept` has an ordinary value.
     #[error("the key has an ordinary value: use a key of its own for Paxos")]
     NoRegister,
+    /// A hosted store keeps its members in this key, which has 16 random bytes.
+    #[error("the key is reserved for the members of the store: use another key")]
+    Reserved,
 }
 
 /// Why a request has failed. [`Certainty::is_definite`] tells whether nothing was written.

@@ -30,6 +30,7 @@ use quorate_core::{Instant, NodeId, WriteId};
 use quorate_host::BoxError;
 
 use super::{Combined, encoded};
+use crate::hosted::change::{Change, Membership};
 use crate::hosted::packet::{Content, Packet};
 use crate::hosted::roster::{Member, Roster};
 use crate::primary::{Replica, Roles};
@@ -50,21 +51,6 @@ pub struct Setup {
     pub has_external_authority: bool,
     /// Differs at each start.
     pub seed: u64,
-}
-
-/// A change of the members.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub enum Change {
-    /// Adds a member without the log.
-    Add {
-        /// The id of the member.
-        node: NodeId,
-        /// The address at which the others dial it.
-        address: String,
-    },
-    /// Removes a member that is not a replica.
-    Remove(NodeId),
 }
 
 /// The answers to the current probe.
@@ -220,32 +206,20 @@ impl Combined {
 
     /// Returns why this node must not propose `change`.
     pub(in crate::hosted) fn refusal(&self, change: &Change) -> Option<String> {
-        let Roster { members, removed, .. } = &*self.roster;
-        if !members.contains_key(&self.setup.node) {
-            return Some("this node is not a member: ask one that is".to_owned());
+        let is_full = self.roster_after(change).members.len() > MEMBERS_MAX;
+        let refusal = self.membership().refusal(change);
+        if refusal.is_none() && is_full && matches!(change, Change::Add { .. }) {
+            return Some(format!("a log has at most {MEMBERS_MAX} members: remove one first"));
         }
+        refusal
+    }
 
-        match change {
-            Change::Remove(node) if *node == self.setup.node => {
-                Some("a node cannot remove itself: ask another member".to_owned())
-            }
-            Change::Remove(node) if !members.contains_key(node) && !removed.contains(node) => {
-                Some(format!("{node} is not a member"))
-            }
-            Change::Remove(_) => None,
-            Change::Add { node, .. } if removed.contains(node) => {
-                Some(format!("{node} was removed: use a new id and an empty directory"))
-            }
-            Change::Add { .. } if self.roster_after(change).members.len() > MEMBERS_MAX => {
-                Some(format!("a log has at most {MEMBERS_MAX} members: remove one first"))
-            }
-            Change::Add { node, address } => {
-                let peers = self.roster.peers(&self.setup.peers);
-                // Either the id has another address, or the address has another id.
-                let (peer, known) =
-                    peers.iter().find(|(peer, known)| (*peer == node) != (*known == address))?;
-                Some(format!("{peer} has the address {known}: to move it, change `peers`"))
-            }
+    pub(in crate::hosted) fn membership(&self) -> Membership {
+        Membership {
+            node: self.setup.node,
+            members: self.roster.members.keys().copied().collect(),
+            removed: self.roster.removed.clone(),
+            peers: self.roster.peers(&self.setup.peers),
         }
     }
 

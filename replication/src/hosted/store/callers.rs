@@ -7,9 +7,9 @@ use std::time::Duration;
 use quorate_core::{Bytes, Instant, Reply, RequestId};
 use quorate_host::{Application, Caller, Environment};
 
+use super::peers::Peers;
 use crate::Copies;
-use crate::hosted::watch;
-use crate::leaderless::{Condition, Context, Failed, Found, Refused, Store};
+use crate::leaderless::{Ballot, Condition, Context, Failed, Found, Refused, Scan, Store};
 
 /// The calls in progress. The queue needs no limit, because the host limits the number of callers.
 pub(super) struct Callers {
@@ -17,10 +17,11 @@ pub(super) struct Callers {
     queue: VecDeque<Call>,
     request_timeout: Duration,
     environment: Environment,
-    condition: watch::Sender<Condition>,
+    pub(super) peers: Peers,
 }
 
 pub(super) struct Call {
+    /// Empty for a scan.
     pub(super) key: Bytes,
     pub(super) operation: Operation,
     pub(super) copies: Copies,
@@ -34,6 +35,9 @@ pub(super) enum Operation {
     Put(Bytes),
     Delete,
     Replace { value: Option<Bytes>, seen: Context },
+    Scan(Scan),
+    Prepare,
+    Accept { ballot: Ballot, value: Bytes },
 }
 
 type Outcome = Result<Found, Failed>;
@@ -42,23 +46,20 @@ impl Callers {
     pub(super) const fn new(
         request_timeout: Duration,
         environment: Environment,
-        condition: watch::Sender<Condition>,
+        peers: Peers,
     ) -> Self {
-        Self {
-            open: BTreeMap::new(),
-            queue: VecDeque::new(),
-            request_timeout,
-            environment,
-            condition,
-        }
+        Self { open: BTreeMap::new(), queue: VecDeque::new(), request_timeout, environment, peers }
     }
 
     pub(super) fn call(&mut self, core: &mut Store, call: Call) {
         self.check_directory(core);
+        if self.peers.awaits_layout(core) {
+            return call.caller.answer(Ok(Err(Refused::Refilling.into())));
+        }
 
         // Refuse writes if the log is impaired, for example because its files were deleted. Such a
         // write would never become durable, and would block the reads that could rescue its key.
-        let is_write = !matches!(call.operation, Operation::Get);
+        let is_write = !matches!(call.operation, Operation::Get | Operation::Scan(_));
         let environment = &self.environment;
         if is_write && environment.impairment().is_some() && environment.rollback().is_none() {
             return call.caller.answer(Ok(Err(Refused::DiskFull.into())));
@@ -94,13 +95,6 @@ impl Callers {
         self.environment.set_warning("set aside", warning);
     }
 
-    pub(super) fn publish(&self, condition: Condition) {
-        if condition == Condition::Outdated {
-            self.environment.set_warning("outdated", Some(Refused::Outdated.to_string()));
-        }
-        self.condition.send_replace(condition);
-    }
-
     fn begin_queued(&mut self, core: &mut Store, now: Instant) {
         while let Some(call) = self.queue.pop_front() {
             let key = call.key.clone();
@@ -111,6 +105,9 @@ impl Callers {
                 Operation::Replace { value, seen } => {
                     core.replace(now, key, value, seen, call.copies)
                 }
+                Operation::Scan(scan) => core.scan(now, scan, call.copies),
+                Operation::Prepare => core.prepare(now, key),
+                Operation::Accept { ballot, value } => core.accept(now, key, ballot, value),
             };
             match begun {
                 Ok(request) => {
@@ -148,7 +145,7 @@ impl Application<Store> for Callers {
         self.begin_queued(core, now);
     }
 
-    fn event(&mut self, condition: Condition) {
-        self.publish(condition);
+    fn event_to(&mut self, core: &mut Store, _: Instant, _: Condition) {
+        self.peers.follow(core);
     }
 }

@@ -4,7 +4,8 @@
 use quorate_host::PartStatus;
 use quorate_host::internal::{Family, Kind, Members, Value, gauge};
 
-use super::{Callers, Store, settings};
+use super::start::{launch, settings};
+use super::{Callers, Store, visible_status};
 use crate::hosted::{Config, Host, StartError};
 use crate::leaderless::{self, Condition, Refused};
 
@@ -50,7 +51,7 @@ impl Store {
         })?;
         table.check_rest()?;
 
-        let store = Self::launch(config, settings).await?;
+        let store = launch(config, settings).await?;
         Ok(Self { running: store.running.attach(opening, StorePart).await?, ..store })
     }
 }
@@ -60,7 +61,7 @@ struct StorePart;
 
 impl Family<leaderless::Store, Callers> for StorePart {
     fn describe(core: &mut leaderless::Store, _: &mut Callers, status: &mut PartStatus) {
-        let store = core.status();
+        let store = visible_status(core);
         status.summary = format!("{} keys in {} bytes", store.keys, store.bytes);
         match store.condition {
             Condition::Refilling => status.set_unready(Refused::Refilling.to_string()),
@@ -71,7 +72,7 @@ impl Family<leaderless::Store, Callers> for StorePart {
     }
 
     fn metrics(core: &mut leaderless::Store, _: &mut Callers) -> String {
-        let store = core.status();
+        let store = visible_status(core);
         [
             gauge("store_keys", "Keys at this replica", store.keys as u64),
             gauge("store_bytes", "The size that `max_store_bytes` limits", store.bytes),

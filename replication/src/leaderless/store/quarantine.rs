@@ -243,7 +243,9 @@ impl Store {
         if let Some(former) = self.local.set_aside.get(position, key) {
             moved.sync(&former.item.siblings());
         }
-        self.local.write_item(Area::SetAside, Item::new(key, &moved));
+        if self.local.config.reserved_key != Some(key) {
+            self.local.write_item(Area::SetAside, Item::new(key, &moved));
+        }
 
         // Remove the writer's counter too. A counter without values would delete them at the peers.
         let mut rest = item.siblings();

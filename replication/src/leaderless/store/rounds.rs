@@ -82,6 +82,12 @@ impl Store {
         self.begin_round(key, &register, Round { kind: Kind::Accept, ballot, caller: None })
     }
 
+    /// Returns the last accepted value in the local copy of `key`, which may not be chosen.
+    #[cfg(feature = "hosted")]
+    pub(crate) fn peek_accepted(&self, key: &[u8]) -> Option<Bytes> {
+        Some(Register::of(&self.peek(key)).ok()?.accepted?.value)
+    }
+
     /// Handles the end of the write or the read of a round.
     pub(super) fn continue_round(
         &mut self,

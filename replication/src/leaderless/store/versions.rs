@@ -59,6 +59,10 @@ impl Local {
         }
 
         let item = Item::new(key, &siblings);
+        if self.config.reserved_key == Some(key) {
+            return Ok(Some(item));
+        }
+
         let bytes = self.table.bytes + size(&item) - former.map_or(0, size);
         let max_store_bytes = self.config.max_store_bytes;
         // A full store must still accept writes that free data, even if their metadata (a tombstone

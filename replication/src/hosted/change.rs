@@ -1,0 +1,139 @@
+//! The rules for a change of members that a log and a store have in common.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::NodeId;
+use quorate_host::internal::AddressError;
+use quorate_host::{Environment, RequestError, Running};
+use tokio::sync::{Mutex, oneshot};
+
+/// A change of the members.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Change {
+    /// Adds a member, which has no data yet.
+    Add {
+        /// The id of the member.
+        node: NodeId,
+        /// The address at which the others dial it.
+        address: String,
+    },
+    /// Removes a member. In a log, it must not be a replica.
+    Remove(NodeId),
+}
+
+/// The members, as far as `node` knows them.
+pub(super) struct Membership {
+    pub(super) node: NodeId,
+    pub(super) members: BTreeSet<NodeId>,
+    pub(super) removed: BTreeSet<NodeId>,
+    /// The addresses of the members, and of further nodes in the settings.
+    pub(super) peers: BTreeMap<NodeId, String>,
+}
+
+impl Change {
+    /// Returns an addition, if `address` has a valid form.
+    pub(super) fn add(node: NodeId, address: String) -> Result<Self, RequestError> {
+        if address.len() > ADDRESS_BYTES_MAX {
+            let reason = format!("an address has at most {ADDRESS_BYTES_MAX} bytes");
+            return Err(RequestError::refused(reason));
+        }
+        AddressError::check(&address).map_err(RequestError::refused)?;
+        Ok(Self::Add { node, address })
+    }
+}
+
+impl Membership {
+    /// Returns why this node must not propose `change`.
+    pub(super) fn refusal(&self, change: &Change) -> Option<String> {
+        let Self { members, removed, peers, .. } = self;
+        if !members.contains(&self.node) {
+            return Some("this node is not a member: ask one that is".to_owned());
+        }
+
+        match change {
+            Change::Remove(node) if *node == self.node => {
+                Some("a node cannot remove itself: ask another member".to_owned())
+            }
+            Change::Remove(node) if !members.contains(node) && !removed.contains(node) => {
+                Some(format!("{node} is not a member"))
+            }
+            Change::Remove(_) => None,
+            Change::Add { node, .. } if removed.contains(node) => {
+                Some(format!("{node} was removed: use a new id and an empty directory"))
+            }
+            Change::Add { node, address } => {
+                // Either the id has another address, or the address has another id.
+                let (peer, known) =
+                    peers.iter().find(|(peer, known)| (*peer == node) != (*known == address))?;
+                Some(format!("{peer} has the address {known}: to move it, change `peers`"))
+            }
+        }
+    }
+
+    /// Dials the members, and a node that `pending` is about to add. Removed nodes are not dialed
+    /// and dial nobody, but either side may call to learn of the removal.
+    pub(super) fn connect(self, environment: &Environment, pending: Option<&Change>) {
+        let mut peers = self.peers;
+        let mut candidate = None;
+        if let Some(Change::Add { node, address }) = pending {
+            peers.insert(*node, address.clone());
+            // The node dials too, and an answer on its own connection would hide a wrong address.
+            candidate = Some(*node);
+        }
+        environment.set_candidate(candidate);
+
+        let mut guests = self.removed;
+        if guests.contains(&self.node) {
+            guests.extend(std::mem::take(&mut peers).into_keys());
+        }
+        environment.set_guests(guests);
+        environment.set_peers(&peers);
+    }
+}
+
+/// Runs a change on the node's runtime, which has timers and cleans up after a caller that has
+/// dropped its future. Changes take turns, because a node probes one candidate at a time.
+pub(super) async fn run_detached<P, A, F>(
+    running: &Running<P, A>,
+    changing: &Arc<Mutex<()>>,
+    change: impl FnOnce(Running<P, A>) -> F,
+) -> Result<(), RequestError>
+where
+    F: Future<Output = Result<(), RequestError>> + Send + 'static,
+{
+    if running.environment().part().is_some() {
+        return Err(RequestError::refused(FIXED_ON_HOST));
+    }
+
+    let turn = Arc::clone(changing).lock_owned().await;
+    let (sender, outcome) = oneshot::channel();
+    running.spawn(|running| {
+        let change = change(running);
+        async move {
+            let outcome = change.await;
+            drop(turn);
+            _ = sender.send(outcome);
+        }
+    });
+    outcome.await.map_err(|_| RequestError::unknown("the replica has stopped"))?
+}
+
+/// A failure after the first step may have left a part of the change in effect.
+pub(super) fn unfinished(error: RequestError) -> RequestError {
+    match error {
+        RequestError::Refused { reason } => RequestError::unknown(reason),
+        unknown @ RequestError::Unknown { .. } => unknown,
+        other => RequestError::unknown(other),
+    }
+}
+
+pub(super) const FIXED_ON_HOST: &str = "the members of a replica on a host are fixed: a new \
+                                        machine takes the id of the one that it replaces";
+
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Room for the longest DNS name with a port. Each record of the register repeats the addresses.
+const ADDRESS_BYTES_MAX: usize = 300;
