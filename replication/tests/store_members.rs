@@ -7,6 +7,7 @@ use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use quorate_core::{BytesMut, Wire as _};
 use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};
@@ -124,17 +125,19 @@ async fn a_member_that_answers_no_scan_prevents_a_change() {
 }
 
 #[tokio::test]
-async fn a_stuck_addition_outlives_its_future_and_is_undone() {
-    let cluster = Cluster::new(&[0, 1, 2]).await;
+async fn a_stuck_addition_outlives_its_future_costs_no_quorum_and_is_undone() {
+    let mut cluster = Cluster::new(&[0, 1, 2]).await;
     // This node connects, but ignores all messages.
     let _stuck = Bare::start(node_config(&cluster.site, 3, &[0, 1, 2, 3]), &[3]).await;
-    let add = || cluster.nodes[&0].add_member(NodeId(3), cluster.site.address(3));
-    assert!(futures::FutureExt::now_or_never(add()).is_none());
+    let address = cluster.site.address(3);
+    assert!(cluster.nodes[&0].add_member(NodeId(3), &address).now_or_never().is_none());
     cluster.shows(1, "a change of members waits for n3").await;
 
+    cluster.stop(0).await;
     cluster.under_load(async || cluster.nodes[&1].remove_member(NodeId(3)).await).await;
+    cluster.start(0, &[0, 1, 2]).await;
     cluster.check().await;
-    refused(add().await, "use a new id");
+    refused(cluster.nodes[&0].add_member(NodeId(3), &address).await, "use a new id");
 }
 
 #[tokio::test]
@@ -167,7 +170,16 @@ async fn members_that_are_not_in_the_settings_detect_and_rebuild_an_old_copy() {
     cluster.write().await;
     cluster.check().await;
 
-    cluster.restore(1).await;
+    // No member dials this port, so the node must ask them. It waits only briefly for answers.
+    cluster.stop(1).await;
+    let mut config = node_config(&cluster.site, 1, &[0, 1]);
+    config.listen = Some("127.0.0.1:0".to_owned());
+    until(async || {
+        cluster.restore(1);
+        let moved = Store::start_with(config.clone(), |it| it.replicas = [NodeId(0)].into());
+        moved.await.unwrap().ready().await == Err(Refused::Outdated.into())
+    })
+    .await;
     cluster.rebuild(1, &[0, 1]).await;
 }
 
@@ -178,7 +190,8 @@ async fn a_sole_founder_serves_neither_an_old_copy_nor_an_empty_directory() {
     cluster.add(1, &[0, 1]).await;
     cluster.add(2, &[0, 1, 2]).await;
     cluster.shows(0, "would begin a second store").await;
-    cluster.restore(0).await;
+    cluster.stop(0).await;
+    cluster.restore(0);
     cluster.rebuild(0, &[0, 1, 2]).await;
 
     cluster.nodes.clear();
@@ -189,6 +202,26 @@ async fn a_sole_founder_serves_neither_an_old_copy_nor_an_empty_directory() {
     cluster.start(1, &[0, 1]).await;
     cluster.start(2, &[0, 1, 2]).await;
     cluster.check().await;
+}
+
+#[tokio::test]
+async fn an_old_copy_that_knows_no_peer_is_not_rebuilt() {
+    let mut cluster = Cluster::new(&[0]).await;
+    cluster.back_up(0, &[0]).await;
+    cluster.add(1, &[0, 1]).await;
+    cluster.add(2, &[0, 1, 2]).await;
+    cluster.stop(0).await;
+    cluster.restore(0);
+
+    until(async || match Store::start(node_config(&cluster.site, 0, &[0])).await {
+        Ok(store) => {
+            store.stopped().await.unwrap_err();
+            false
+        }
+        Err(error) => error.to_string().contains("list all members"),
+    })
+    .await;
+    cluster.rebuild(0, &[0, 1, 2]).await;
 }
 
 #[tokio::test]
@@ -306,8 +339,7 @@ impl Cluster {
         self.start(id, peers).await;
     }
 
-    async fn restore(&mut self, id: u64) {
-        self.stop(id).await;
+    fn restore(&self, id: u64) {
         self.site.empty(id);
         copy(&self.site.directory(id).with_extension("backup"), &self.site.directory(id));
     }
@@ -335,7 +367,7 @@ impl Cluster {
                 self.write().await;
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             () = finish(change) => {}

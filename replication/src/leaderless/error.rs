@@ -155,7 +155,10 @@ pub enum Refused {
     #[error("the part is held back because its directory is empty: see its status for what to do")]
     Held,
     /// The node has not been added to the store yet, or has been removed.
-    #[error("this node is not among the members of the store: use a member, or add this node")]
+    #[error(
+        "this node is not among the members of the store: use a member, or add this node; in a \
+         part of a host, give a new machine the id of the one that it replaces"
+    )]
     NoMember,
     /// The node's layout places the key elsewhere, or has no space for it.
     #[error("this node does not hold the key: ask one of its replicas in the newest layout")]

@@ -12,10 +12,10 @@ use quorate_core::{Bytes, DecodeError, Timer as _, Wire as _};
 use quorate_host::RequestError;
 
 use super::Store;
-use super::addresses::Addresses;
 use super::callers::Operation;
+use super::plan::after_copy;
 use crate::Copies;
-use crate::leaderless::{self, Ballot, Failed, Found, Layout, Refused};
+use crate::leaderless::{Ballot, Failed, Found, Layout, Refused};
 
 /// Why a step of a change has not succeeded.
 pub(super) enum Setback {
@@ -49,18 +49,18 @@ impl Store {
         }
     }
 
-    /// Learns the newest layout, completes an interrupted choice, or finishes a copied move.
+    /// Learns the newest layout, completes an interrupted choice, or continues a copied move.
     pub(super) async fn advance(&self) -> Result<(), Setback> {
         // The read also reaches a member with an empty directory, which sends nothing by itself.
         self.submit_on_layout_key(Operation::Get).await?;
 
         let state = self.running.with(|core, _, _| {
-            (core.layout().version(), core.peek_accepted(LAYOUT_KEY), finished_layout(core))
+            (core.layout().version(), core.peek_accepted(LAYOUT_KEY), after_copy(core))
         });
-        let (version, accepted, finished) = state.await?;
-        if let Some(finished) = finished? {
+        let (version, accepted, next) = state.await?;
+        if let Some(next) = next? {
             let ballot = self.prepare(version).await?;
-            self.choose(ballot, finished).await?;
+            self.choose(ballot, next).await?;
         } else if later_layout(accepted, version)?.is_some() {
             self.prepare(version).await?;
         }
@@ -128,15 +128,6 @@ impl From<DecodeError> for Setback {
     fn from(error: DecodeError) -> Self {
         Self::Fatal(RequestError::Unreadable { reason: format!("{error}: upgrade this node") })
     }
-}
-
-/// Returns the layout after the move, once all members have copied.
-fn finished_layout(core: &leaderless::Store) -> Result<Option<Layout>, DecodeError> {
-    let Some(copied_version) = core.copied_version() else { return Ok(None) };
-    let mut next = core.layout().clone();
-    next.finish_move(copied_version);
-    Addresses::of(core.layout())?.attach(core.layout(), &mut next);
-    Ok(Some(next))
 }
 
 fn later_layout(accepted: Option<Bytes>, version: u64) -> Result<Option<Layout>, DecodeError> {

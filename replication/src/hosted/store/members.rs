@@ -193,7 +193,7 @@ impl Store {
 
 const OLD_MEMBER: &str = "a member does not answer: upgrade it, or see its status";
 
-/// A change takes two choices, new connections and a copy.
+/// A change takes up to three choices, new connections and a copy.
 const TIMEOUTS_PER_CHANGE: u32 = 5;
 
 /// Together, these probes outlast a round trip between continents.

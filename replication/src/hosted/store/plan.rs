@@ -1,8 +1,11 @@
 //! Decides the next step of a change of members, from the layout and the peers that answer.
+//!
+//! A node joins in two stages. It is first a member without keys, until it has met all others.
+//! Quorums that needed it before then would not survive the death of one member.
 
 use std::collections::BTreeSet;
 
-use quorate_core::NodeId;
+use quorate_core::{Bytes, NodeId};
 use quorate_host::RequestError;
 
 use super::addresses::Addresses;
@@ -80,20 +83,23 @@ impl Goal {
 
     /// Returns the layout with which the change begins.
     fn apply(&self, layout: &Layout, mut addresses: Addresses) -> Result<Layout, RequestError> {
-        let mut target = future_members(layout).clone();
+        let mut nodes = future_members(layout).clone();
         match &self.change {
             Change::Add { node, address } => {
-                target.insert(*node);
+                nodes.insert(*node);
                 addresses.members.insert(*node, address.clone());
             }
             Change::Remove(node) => {
-                target.remove(node);
+                nodes.remove(node);
             }
         }
 
-        // Redirect the move first, or the expulsion would cancel the join of another node.
+        let ranges = [(Bytes::new(), future_replicas(layout) & &nodes)].into();
+        let mut target = Placement::new(nodes);
+        target.insert(Bytes::new(), ranges).map_err(RequestError::refused)?;
+
         let mut next = layout.clone();
-        next.move_to(Placement::replicated(target)).map_err(RequestError::refused)?;
+        next.move_to(target).map_err(RequestError::refused)?;
         if let Change::Remove(node) = self.change
             && self.is_expulsion
         {
@@ -115,7 +121,7 @@ impl Goal {
             let answering = next.members().filter(|id| nodes.contains(id) && !silent.contains(id));
             2 * answering.count() > nodes.len()
         };
-        let has_quorums = is_quorum(next.current().nodes()) && is_quorum(future_members(next));
+        let has_quorums = is_quorum(next.current().nodes()) && is_quorum(future_replicas(next));
 
         let layout = core.layout();
         match &self.change {
@@ -137,8 +143,29 @@ impl Goal {
     }
 }
 
+/// Returns the layout that follows once all members have copied.
+pub(super) fn after_copy(core: &Store) -> Result<Option<Layout>, Setback> {
+    let Some(copied_version) = core.copied_version() else { return Ok(None) };
+    let layout = core.layout();
+    let mut next = layout.clone();
+    if future_replicas(layout) == future_members(layout) {
+        next.finish_move(copied_version);
+    } else {
+        let target = Placement::replicated(future_members(layout).clone());
+        next.move_to(target).map_err(RequestError::refused)?;
+    }
+
+    Addresses::of(layout)?.attach(layout, &mut next);
+    Ok(Some(next))
+}
+
+/// Returns the future members, except for one in the first stage of its join.
+fn future_replicas(layout: &Layout) -> &BTreeSet<NodeId> {
+    layout.target().unwrap_or_else(|| layout.current()).replicas(&[])
+}
+
 fn future_members(layout: &Layout) -> &BTreeSet<NodeId> {
-    layout.target().unwrap_or(layout.current()).nodes()
+    layout.target().unwrap_or_else(|| layout.current()).nodes()
 }
 
 const START_NEW_NODE: &str = "correct the address, or start the node there with the founders of \
