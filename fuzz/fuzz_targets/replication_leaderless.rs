@@ -12,6 +12,7 @@ use libfuzzer_sys::fuzz_target;
 use quorate_core::{Instant, NodeId, Output, Protocol as _, Wire as _, WriteId};
 use quorate_fuzz::check_decoder;
 use quorate_replication::Copies;
+use quorate_replication::hosted::simulated::Addresses;
 use quorate_replication::leaderless::{
     Ballot, Config, Context, Message, Placement, Record, Scan, Store,
 };
@@ -21,6 +22,7 @@ fuzz_target!(|input: &[u8]| {
     check_decoder::<Message>(input, 160);
     check_decoder::<Record>(input, 160);
     check_decoder::<Context>(input, 8);
+    check_decoder::<Addresses>(input, 48);
     let mut now = Instant::default();
     let mut bytes = Bytes::copy_from_slice(input);
     let records = std::iter::from_fn(|| Record::decode(&mut bytes).ok());

@@ -43,5 +43,6 @@ pub mod simulated {
     pub use super::combined::{Combined, Setup, Write};
     pub use super::packet::Packet;
     pub use super::roster::{Member, RolesRecord, Roster};
+    pub use super::store::addresses::Addresses;
     pub use super::stores::Stores;
 }

@@ -1,7 +1,7 @@
 //! The async handle of a hosted leaderless store. Each call is sent to the driver's thread, where
 //! `callers` submits it to the core.
 
-mod addresses;
+pub(super) mod addresses;
 mod agreement;
 mod callers;
 mod members;

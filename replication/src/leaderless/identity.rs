@@ -118,6 +118,11 @@ impl Identity {
             return;
         }
 
+        // A witness that has left cannot be waited for.
+        if self.evidence.witness.is_some_and(|witness| !layout.is_member(witness)) {
+            self.evidence.witness = Some(id);
+        }
+
         // A new peer that knows any epoch of a complete disk has seen a later state of it.
         let epoch = if self.condition == Condition::Complete { 0 } else { ANY_EPOCH };
         for node in layout.members() {

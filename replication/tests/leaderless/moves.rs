@@ -3,7 +3,7 @@
 use quorate_core::{NodeId, Protocol as _, WriteId};
 use quorate_replication::Copies::{All, One, Quorum};
 use quorate_replication::leaderless::{
-    Condition, Config, ConfigError, Context, Failed, Refused, Store,
+    Condition, Config, ConfigError, Context, Failed, Record, Refused, Store,
 };
 
 use super::cluster::{Cluster, bytes, ids, placement, ranges, text};
@@ -291,6 +291,29 @@ fn an_old_copy_from_before_a_move_undoes_no_deletion_and_sets_its_new_writes_asi
     let mut set_aside: Vec<_> = cluster.store(3).set_aside().map(|(key, _)| key).collect();
     set_aside.sort();
     assert_eq!(set_aside, ["a", "k", "z"]);
+}
+
+#[test]
+fn an_old_copy_of_a_node_that_was_alone_waits_for_the_layout_across_restarts() {
+    let mut cluster = Cluster::new(1);
+    cluster.put(1, "k", "red", All).unwrap();
+    let backup = cluster.clone();
+    cluster.add_node();
+    cluster.move_to(1, placement(":12"));
+    cluster.delete(1, "k", All).unwrap();
+    cluster.run(30);
+
+    cluster.restore(1, &backup);
+    cluster.node(1).log.push_back((WriteId(0), Record::went_back(NodeId(2))));
+    cluster.isolate(1);
+    for _ in 0..2 {
+        cluster.start(1);
+        assert_eq!(cluster.get(1, "k", Quorum), Err(Refused::Refilling.into()));
+    }
+
+    cluster.heal();
+    cluster.run(30);
+    assert_eq!(text(&cluster.get(1, "k", All).unwrap()), "");
 }
 
 #[test]

@@ -34,7 +34,8 @@ proptest! {
         }
 
         let mut scan = Scan::new(bytes(&start)..=bytes(&end)).limit(limit);
-        let mut expected: Vec<_> = keys.into_iter().filter(|key| *key >= start && *key <= end).collect();
+        keys.retain(|key| *key >= start && *key <= end);
+        let mut expected = Vec::from_iter(keys);
         if is_reversed {
             scan = scan.reversed();
             expected.reverse();

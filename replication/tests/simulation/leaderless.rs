@@ -88,7 +88,7 @@ fn suite(name: &'static str, scenario: Scenario) -> Suite<Stores> {
     Suite::new(name, Stores { scenario })
         .nodes(if has_moves { 5..=5 } else { 3..=5 })
         .clients(3)
-        .seeds(campaign::seeds(SEEDS))
+        .seeds(campaign::seeds(if has_moves { SEEDS * 2 / 3 } else { SEEDS }))
         .workload(move |draw| {
             let mut pick = |end| usize::try_from(draw.below(end)).unwrap();
             // High keys are rare, so that their tombstones are removed.

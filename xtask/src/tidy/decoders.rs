@@ -102,6 +102,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("raft-store/src/group_store/stored.rs", "shards_log"),
     ("replication/src/hosted/packet.rs", "replication_primary"),
     ("replication/src/hosted/roster.rs", "replication_primary"),
+    ("replication/src/hosted/store/addresses.rs", "replication_leaderless"),
     ("replication/src/primary/horizon.rs", "replication_primary"),
     ("replication/src/leaderless/body/wire.rs", "replication_leaderless"),
     ("replication/src/leaderless/found.rs", "replication_leaderless"),

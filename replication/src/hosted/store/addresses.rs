@@ -22,7 +22,7 @@ use crate::leaderless::Layout;
 /// Other numbers are varints, and ids ascend. The file only repeats the log, for the part of a
 /// start that precedes the replay.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Addresses {
+pub struct Addresses {
     pub(super) members: BTreeMap<NodeId, String>,
     /// The former members. Their ids are never used again.
     pub(super) removed: BTreeSet<NodeId>,

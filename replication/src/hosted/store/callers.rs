@@ -53,9 +53,6 @@ impl Callers {
 
     pub(super) fn call(&mut self, core: &mut Store, call: Call) {
         self.check_directory(core);
-        if self.peers.awaits_layout(core) {
-            return call.caller.answer(Ok(Err(Refused::Refilling.into())));
-        }
 
         // Refuse writes if the log is impaired, for example because its files were deleted. Such a
         // write would never become durable, and would block the reads that could rescue its key.

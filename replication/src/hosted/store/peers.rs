@@ -19,8 +19,6 @@ pub(super) struct Peers {
     saved: Addresses,
     /// The version of the layout that the connections follow.
     version: u64,
-    /// The version of a restored layout in which this node is alone, although it has peers.
-    outgrown_version: Option<u64>,
     /// The change that this node is about to propose.
     pending: Option<Change>,
 }
@@ -38,12 +36,7 @@ impl Peers {
         environment: Environment,
         saved: Addresses,
         view: watch::Sender<View>,
-        core: &Store,
     ) -> Self {
-        let layout = core.layout();
-        let is_outgrown = core.stats().rollbacks > 0
-            && layout.members().eq([config.node])
-            && saved.peers(&config.peers).len() > 1;
         Self {
             config,
             environment,
@@ -51,7 +44,6 @@ impl Peers {
             addresses: saved.clone(),
             saved,
             version: 0,
-            outgrown_version: is_outgrown.then_some(layout.version()),
             pending: None,
         }
     }
@@ -109,18 +101,12 @@ impl Peers {
         }
     }
 
-    /// Returns whether requests must be refused until a peer sends a newer layout. A core without
-    /// peers ends its rebuild at once, and would serve the old copy.
-    pub(super) fn awaits_layout(&self, core: &Store) -> bool {
-        self.outgrown_version == Some(core.layout().version())
-    }
-
     /// Succeeds if this node has its copy of the keys.
     pub(super) fn readiness(&self, core: &Store) -> Result<(), Refused> {
         // A joining core is complete before it has copied.
         let has_joined = core.layout().current().nodes().contains(&self.config.node);
         match core.status().condition {
-            Condition::Complete if has_joined && !self.awaits_layout(core) => Ok(()),
+            Condition::Complete if has_joined => Ok(()),
             Condition::Outdated => Err(Refused::Outdated),
             Condition::NoMember if self.is_removed() => Err(Refused::NoMember),
             Condition::Complete | Condition::NoMember | Condition::Refilling => {
@@ -155,16 +141,17 @@ impl Peers {
     }
 
     fn problem(&self, core: &Store) -> Option<&'static str> {
+        let status = core.status();
         if self.version != core.layout().version() {
             Some("the addresses of the members cannot be read: upgrade this node")
         } else if self.is_removed() {
             Some("this node was removed from the store: stop it")
-        } else if core.status().condition == Condition::NoMember {
+        } else if status.condition == Condition::NoMember {
             Some(
                 "this node waits to join: list all members in `peers`, and call `add_member` at \
                  one of them; in a store that never changed, a founder lists only the founders",
             )
-        } else if self.awaits_layout(core) {
+        } else if status.condition == Condition::Refilling && status.awaited.is_empty() {
             Some("this old copy does not know the members: start them, and list them in `peers`")
         } else if self.config.peers.len() == 1 && core.layout().members().count() > 1 {
             Some(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::{BytesMut, Wire as _};
+use quorate_core::{BytesMut, NodeId, Wire as _};
 use quorate_host::{Config, OnRollback, Running, StartError};
 
 use super::Store;
@@ -69,7 +69,7 @@ pub(super) async fn launch(
             return Err(FIXED_ON_HOST.into());
         }
 
-        let peers = Peers::new(config, boot.environment.clone(), saved, sender, &core);
+        let peers = Peers::new(config, boot.environment.clone(), saved, sender);
         let mut callers = Callers::new(request_timeout, boot.environment, peers);
         inspect(&mut core, &mut callers);
         Ok((core, callers))
@@ -97,8 +97,14 @@ fn with_rollback_check(mut config: Config, saved: &Addresses) -> Config {
     // After a rollback, the host appends one of these records instead of emptying the log, because
     // the log may hold the only copy of some writes.
     for peer in config.peers.keys().chain(&saved.removed) {
+        // With any witness but itself, a core that was once alone waits for a newer layout.
+        let witness = match config.peers.len() {
+            1 => config.node,
+            _ if *peer == config.node => UNKNOWN_WITNESS,
+            _ => *peer,
+        };
         let mut record = BytesMut::new();
-        Record::went_back(*peer).encode(&mut record);
+        Record::went_back(witness).encode(&mut record);
         config.rollback_records.insert(*peer, record.into());
     }
     config.on_rollback = OnRollback::Rebuild;
@@ -122,3 +128,6 @@ async fn follow_layouts(running: Running<leaderless::Store, Callers>) {
 
 /// A new member may be refused for this long.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Stands for a witness that neither the settings nor the old copy list.
+const UNKNOWN_WITNESS: NodeId = NodeId(u64::MAX);

@@ -125,7 +125,7 @@ impl Store {
     /// single peer may hold the last copy of an acknowledged write.
     pub(super) fn end_rebuild_if_copied(&mut self) {
         let is_rebuilding =
-            self.local.identity.condition == Condition::Refilling && !self.local.lacks_layout();
+            self.local.identity.condition == Condition::Refilling && !self.local.awaits_layout();
         if !is_rebuilding || !self.peers.iter().all(|peer| peer.is_copied) {
             return;
         }

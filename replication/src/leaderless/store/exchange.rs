@@ -66,8 +66,8 @@ impl Peer {
         self.session.stage == Stage::Complete && self.session.walk.is_none()
     }
 
-    /// Returns whether an exchange has advanced in the last interval. A peer with a full disk stalls
-    /// its exchange, although its link works.
+    /// Returns whether an exchange has advanced in the last interval. A peer with a full disk
+    /// stalls its exchange, although its link works.
     pub(super) fn has_active_walk(&self, local: &Local) -> bool {
         let interval = local.config.exchange_interval;
         self.session.walk.as_ref().is_some_and(|walk| walk.advanced_at + interval > local.now)

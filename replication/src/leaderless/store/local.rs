@@ -199,9 +199,17 @@ impl Local {
             && self.identity.copied_version == self.layout.version()
     }
 
+    /// Returns whether a rebuild must wait for a newer layout, because it would find no peers. A
+    /// witness shows that a rolled-back node is no longer alone.
+    pub(super) fn awaits_layout(&self) -> bool {
+        let has_witness = self.identity.evidence.witness.is_some_and(|id| id != self.config.id);
+        let is_outgrown = has_witness && self.peer_ids.is_empty() && !self.config.has_lost_records;
+        is_outgrown || self.lacks_layout()
+    }
+
     /// Returns whether the log has lost the record of its layout. The node then has no peers until
     /// it gets that layout again, or a later one.
-    pub(super) fn lacks_layout(&self) -> bool {
+    fn lacks_layout(&self) -> bool {
         self.layout.version() < self.identity.layout_version
     }
 

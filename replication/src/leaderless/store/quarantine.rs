@@ -76,7 +76,7 @@ impl Store {
 
     /// Asks the reference for further ranges, or ends the quarantine.
     pub(super) fn continue_quarantine(&mut self) {
-        if !self.local.is_quarantined() || self.local.lacks_layout() {
+        if !self.local.is_quarantined() || self.local.awaits_layout() {
             return;
         }
         self.keep_last_copies();

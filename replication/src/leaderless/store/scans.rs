@@ -77,8 +77,8 @@ impl Store {
     /// snapshot.
     ///
     /// This node must be a replica of the keys at which the scan begins. Scan one space at a time:
-    /// keys between spaces are refused, because a newer layout may have them. Peers that run release
-    /// 0.1.1 do not answer.
+    /// keys between spaces are refused, because a newer layout may have them. Peers that run
+    /// release 0.1.1 do not answer.
     ///
     /// # Errors
     ///

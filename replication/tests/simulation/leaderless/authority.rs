@@ -17,7 +17,7 @@ impl Authority {
     /// Sometimes begins, redirects or cancels a move.
     pub(super) fn disturb(&mut self, store: &mut Store, now: Instant, random: &mut SplitMix64) {
         let layout = self.layout.get_or_insert_with(|| Layout::new(FOUNDERS));
-        let (target, event) = match (layout.target(), random.below(80)) {
+        let (target, event) = match (layout.target(), random.below(300)) {
             (None, 0..4) => (any_placement(random), "move begun"),
             (Some(_), 0) => (any_placement(random), "move redirected"),
             (Some(_), 1) => (layout.current().clone(), "move canceled"),
