@@ -155,7 +155,10 @@ pub enum Refused {
     #[error("the part is held back because its directory is empty: see its status for what to do")]
     Held,
     /// The node has not been added to the store yet, or has been removed.
-    #[error("this node is not among the members of the store: use a member, or add this node")]
+    #[error(
+        "this node is not among the members of the store: use a member, or add this node; in a \
+         part of a host, give a new machine the id of the one that it replaces"
+    )]
     NoMember,
     /// The node's layout places the key elsewhere, or has no space for it.
     #[error("this node does not hold the key: ask one of its replicas in the newest layout")]
@@ -166,6 +169,9 @@ pub enum Refused {
     /// The key of a `prepare` or an `accept` has an ordinary value.
     #[error("the key has an ordinary value: use a key of its own for Paxos")]
     NoRegister,
+    /// A hosted store keeps its members in this key, which has 16 random bytes.
+    #[error("the key is reserved for the members of the store: use another key")]
+    Reserved,
 }
 
 /// Why a request has failed. [`Certainty::is_definite`] tells whether nothing was written.

@@ -87,6 +87,12 @@ impl Store {
         self.begin_step(key, &register, Step { kind: Kind::Accept, ballot, reply_to: None })
     }
 
+    /// Returns the last accepted value in the local copy of `key`, which may not be chosen.
+    #[cfg(feature = "hosted")]
+    pub(crate) fn peek_accepted(&self, key: &[u8]) -> Option<Bytes> {
+        Some(Register::of(&self.peek(key)).ok()?.accepted?.value)
+    }
+
     /// Handles the end of the write or the read of a step.
     pub(super) fn continue_step(
         &mut self,
