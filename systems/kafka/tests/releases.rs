@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use kafka_protocol::messages::{CreateTopicsRequest, OffsetFetchRequest};
-use mini_kafka::client::{call, requests};
+use kafka_protocol::messages::{CreateTopicsRequest, OffsetFetchRequest, OffsetFetchResponse};
+use mini_kafka::client::{Connection, call, requests};
 use quorate_systems::Failure;
 use quorate_systems::releases::{self, Release, Subject, Target};
 
@@ -131,7 +131,9 @@ async fn messages(leader: SocketAddr) -> Result<Vec<String>, Failure> {
 async fn committed_offset(target: Target<'_>) -> Result<Option<i64>, Failure> {
     let request = OffsetFetchRequest::default().with_group_id(text(GROUP)).with_topics(None);
     for broker in target.all {
-        let response = call(*broker, &request).await?;
+        let mut connection = Connection::open(*broker).await?;
+        let id = connection.send(&request, OFFSET_FETCH_VERSION).await?;
+        let response: OffsetFetchResponse = connection.receive(id, OFFSET_FETCH_VERSION).await?;
         if response.error_code == 0 {
             return Ok(response.topics.first().map(|topic| topic.partitions[0].committed_offset));
         }
@@ -140,3 +142,6 @@ async fn committed_offset(target: Target<'_>) -> Result<Option<i64>, Failure> {
 }
 
 const TOPIC_ALREADY_EXISTS: i16 = 36;
+
+/// The newest version that a broker of 0.1.1 offers.
+const OFFSET_FETCH_VERSION: i16 = 5;
