@@ -209,6 +209,13 @@ impl Layout {
         self.version
     }
 
+    /// Returns the version under which the last finished move was copied, or 0. While it stays the
+    /// same, each key keeps its [current](Self::current) replicas.
+    #[must_use]
+    pub const fn last_finished_move(&self) -> u64 {
+        self.last_finished_move
+    }
+
     /// Returns the placement from before any move in progress.
     #[must_use]
     pub const fn current(&self) -> &Placement {

@@ -4,7 +4,7 @@ mod replication;
 mod table;
 mod table_id;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,9 @@ pub(crate) use table_id::TableId;
 pub(crate) struct Schema {
     keyspaces: BTreeMap<String, Keyspace>,
     last_table_id: u32,
+    /// The [fingerprints](Table::fingerprint) of the columns at the upgrade from 0.1.1.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) migrated_columns: BTreeSet<i64>,
 }
 
 #[derive(Clone, Deserialize, PartialEq, Serialize)]

@@ -46,7 +46,8 @@ impl<'a> Session<'a> {
         };
         let digest = Uuid::digest(&pack(&(keyspace, text)));
         let plan = Arc::new(plan);
-        let id = self.node.prepared.lock().insert(digest, Arc::clone(&plan), text.len())?;
+        let id =
+            self.node.prepared.lock().insert(digest, Arc::clone(&plan), text.len(), &catalog)?;
         Ok(Response::Prepared(id, plan))
     }
 

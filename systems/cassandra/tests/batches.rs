@@ -3,34 +3,23 @@
 use std::cell::Cell;
 
 use futures::future::{join, join_all};
+use mini_cassandra::Level;
 
 use crate::kit::{ALL, COUNT, Cassandra, ONE, QUORUM, assert_like, insert};
 
 #[tokio::test]
 async fn a_read_sees_all_rows_of_a_write_or_none() {
     let cassandra = Cassandra::start(3, &["--sweep-interval-ms", "200"]).await;
-    // More rows than are unfolded at a time.
-    let rows = (0..300).map(|row| row.to_string()).collect::<Vec<_>>().join(",");
-    let update = |value| format!("UPDATE ks.t SET v = '{value}' WHERE k = 1 AND c IN ({rows})");
-    cassandra.rows(1, ALL, &update(0)).await;
-
-    let has_ended = Cell::new(false);
-    let writing = async {
-        for value in 1..12 {
-            cassandra.rows(value % 3 + 1, QUORUM, &update(value)).await;
-        }
-        has_ended.set(true);
-    };
-    let read = async |id| {
-        let level = if id == 1 { ONE } else { QUORUM };
-        while !has_ended.get() {
-            let text = "SELECT v FROM ks.t WHERE k = 1 AND c IN (0, 299)";
-            let values = cassandra.rows(id, level, text).await;
-            assert_eq!(values[0], values[1]);
-        }
-    };
-    join(writing, join_all((1..=3).map(read))).await;
+    expect_isolation(&cassandra, &[1, 2, 3], &[(1, ONE), (2, QUORUM), (3, QUORUM)]).await;
     cassandra.wait_for_metric(1, "partitions", 300).await;
+
+    // n3 now learns of the writes of n1 only through n2, in the middle of its reads.
+    cassandra.set_fault(1, "SIDE", "1,2").await;
+    cassandra.set_fault(3, "SIDE", "2,3").await;
+    for id in [1, 3] {
+        cassandra.wait_for_metric(id, "nodes_up", 2).await;
+    }
+    expect_isolation(&cassandra, &[1], &[(3, QUORUM)]).await;
 }
 
 #[tokio::test]
@@ -69,4 +58,27 @@ async fn a_logged_batch_is_completed_without_its_coordinator() {
     cassandra.set_fault(3, "SIDE", "").await;
     cassandra.wait_for_rows(2, QUORUM, COUNT, &["300"]).await;
     cassandra.wait_for_metric(2, "partitions", 300).await;
+}
+
+/// The `writers` take turns at updating all rows of a partition, while the `readers` compare two.
+async fn expect_isolation(cassandra: &Cassandra, writers: &[u64], readers: &[(u64, Level)]) {
+    // More rows than are unfolded at a time.
+    let rows = (0..300).map(|row| row.to_string()).collect::<Vec<_>>().join(",");
+    let has_ended = Cell::new(false);
+
+    let writing = async {
+        for (value, id) in (0..12).zip(writers.iter().cycle()) {
+            let update = format!("UPDATE ks.t SET v = '{value}' WHERE k = 1 AND c IN ({rows})");
+            cassandra.rows(*id, QUORUM, &update).await;
+        }
+        has_ended.set(true);
+    };
+    let read = async |&(id, level)| {
+        while !has_ended.get() {
+            let text = "SELECT v FROM ks.t WHERE k = 1 AND c IN (0, 299)";
+            let values = cassandra.rows(id, level, text).await;
+            assert_eq!(values.first(), values.get(1));
+        }
+    };
+    join(writing, join_all(readers.iter().map(read))).await;
 }

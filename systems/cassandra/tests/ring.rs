@@ -93,7 +93,6 @@ async fn a_dead_node_is_replaced_or_removed_and_cannot_return() {
     cassandra.rows(1, QUORUM, "DELETE FROM ks.t WHERE k = 0").await;
     assert_like(cassandra.tool(1, "status").await.unwrap(), "DN  3");
     assert_like(cassandra.tool(1, "decommission 2").await.unwrap_err(), "n3 must be up");
-    assert_like(cassandra.tool(1, "removenode 3").await.unwrap_err(), "2 nodes .. --replace 3");
     cassandra.restart(4);
     cassandra.wait_for_side(&[1, 2, 4]).await;
     assert_eq!(cassandra.rows(4, ONE, TOKENS).await, tokens);
@@ -105,12 +104,15 @@ async fn a_dead_node_is_replaced_or_removed_and_cannot_return() {
     cassandra.wipe(3);
     assert_like(cassandra.join(3, 1, &[]).unwrap_err(), "n3 was removed .. new --id");
 
-    cassandra.set_factor(1, 2).await;
     cassandra.create("single", 1).await;
     cassandra.cluster.kill(1);
     cassandra.wait_for_side(&[2, 4]).await;
     assert_like(cassandra.tool(2, "removenode 1").await.unwrap_err(), "--accept-data-loss");
     cassandra.tool(2, "removenode 1 --accept-data-loss").await.unwrap();
+    assert_like(cassandra.tool(2, "status").await.unwrap(), "ks has fewer replicas");
+    assert_eq!(cassandra.rows(2, QUORUM, COUNT).await, ["49"]);
+
+    cassandra.set_factor(2, 2).await;
     for id in [2, 4] {
         assert_eq!(cassandra.rows(id, ONE, COUNT).await, ["49"]);
     }

@@ -10,17 +10,17 @@ use crate::kit::{
 #[tokio::test]
 async fn only_a_majority_changes_the_schema() {
     let mut cassandra = Cassandra::start(3, &[]).await;
-    cassandra.rows(1, ALL, &insert(1, 1, "truncated")).await;
     let create = format!("CREATE TABLE IF NOT EXISTS ks.new {COLUMNS}");
-    let changes = [&create, "TRUNCATE ks.t", "ALTER TABLE ks.t ADD x int", &alter(2)];
+    let changes = [&create, "ALTER TABLE ks.t ADD x int", "TRUNCATE ks.t", &alter(2)];
     cassandra.run_only(&[1, 2]).await;
-    for text in &changes[..3] {
+    for text in &changes[..2] {
         cassandra.rows(1, ONE, text).await;
     }
     cassandra.fill(2, QUORUM, "ks.new", (0..50).collect()).await;
     cassandra.rows(2, QUORUM, "INSERT INTO ks.t (k, c, x) VALUES (2, 2, 7)").await;
-    cassandra.rows(2, ONE, changes[3]).await;
-    assert_like(cassandra.get(1, "/readyz").await, "200 .. the move waits for n3");
+    for text in &changes[2..] {
+        assert_like(cassandra.error(2, ONE, text).await, "0x1000 .. needs 3 replicas, and 2");
+    }
 
     cassandra.run_only(&[3]).await;
     for text in changes.into_iter().chain(["DROP KEYSPACE ks"]) {
@@ -29,12 +29,41 @@ async fn only_a_majority_changes_the_schema() {
 
     cassandra.run_only(&[1, 2, 3]).await;
     for id in 1..=3 {
-        cassandra.wait_for_metric(id, "moving", 0).await;
         assert_eq!(cassandra.rows(id, ALL, "SELECT count(*) FROM ks.new").await, ["50"]);
         assert_eq!(cassandra.rows(id, ALL, "SELECT k, x FROM ks.t").await, ["2 7"]);
     }
-    // n3 has written nothing to the table that was truncated.
     assert_eq!(cassandra.metric(3, "lost_writes").await, 0);
+}
+
+#[tokio::test]
+async fn a_truncation_fails_unless_every_node_has_confirmed_it() {
+    let cassandra = Cassandra::start(3, &[]).await;
+    cassandra.rows(1, ALL, &insert(1, 1, "old")).await;
+
+    // The others have not noticed the silence yet.
+    cassandra.cluster.suspend(3);
+    cassandra.error(1, ONE, "TRUNCATE ks.t").await;
+
+    cassandra.cluster.resume(3);
+    cassandra.wait_for_rows(1, ONE, "TRUNCATE ks.t", &[]).await;
+    assert_eq!(cassandra.rows(3, ONE, COUNT).await, ["0"]);
+    assert_eq!(cassandra.metric(3, "lost_writes").await, 0);
+}
+
+#[tokio::test]
+async fn a_counter_does_not_grow_with_changes_of_other_tables() {
+    let cassandra = Cassandra::start(1, &[]).await;
+    cassandra.rows(1, ONE, "CREATE TABLE ks.hits (k int PRIMARY KEY, n counter)").await;
+
+    let mut sizes = Vec::new();
+    for _ in 0..10 {
+        cassandra.rows(1, ONE, "UPDATE ks.hits SET n = n + 1 WHERE k = 1").await;
+        cassandra.rows(1, ONE, "TRUNCATE ks.t").await;
+        eventually(async || cassandra.metric(1, "store_bytes").await > 0).await;
+        sizes.push(cassandra.metric(1, "store_bytes").await);
+    }
+    assert_eq!(sizes, [sizes[0]; 10]);
+    assert_eq!(cassandra.rows(1, ONE, "SELECT n FROM ks.hits").await, ["10"]);
 }
 
 #[tokio::test]

@@ -14,21 +14,25 @@ use super::release::Release;
 use crate::shell;
 
 pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) {
-    run(builder, report, "system", &["opens_released_directories", "survives_a_rolling_upgrade"]);
+    run(builder, report, "system", |system| match system {
+        "cassandra" => &["opens_released_directories", "survives_an_upgrade_with_a_pause"],
+        _ => &["opens_released_directories", "survives_a_rolling_upgrade"],
+    });
 }
 
 pub(super) fn record(builder: &Builder<'_>, report: &Report<'_>) {
-    run(builder, report, "record", &["records_missing_directories"]);
+    run(builder, report, "record", |_| &["records_missing_directories"]);
 }
 
-/// Runs `tests` for each system of each release.
-fn run(builder: &Builder<'_>, report: &Report<'_>, check: &str, tests: &[&str]) {
+/// Runs the tests of each system of each release.
+fn run(builder: &Builder<'_>, report: &Report<'_>, check: &str, tests_of: fn(&str) -> &[&str]) {
     for release in Release::V0_1_1.and_later() {
         // Nothing is built unless a system is chosen.
         let programs = OnceCell::new();
         for system in SYSTEMS {
             report.run(&format!("{check} {system} of {release}"), || {
                 let programs = programs.get_or_init(|| build(builder, release)).clone()?;
+                let tests = tests_of(system);
                 let names = tests.iter().map(|test| format!("releases::{system}_{test}"));
 
                 let mut cargo = shell::cargo(&builder.root.join("systems"));

@@ -88,7 +88,7 @@ impl Metadata {
         }
         self.require_rest()?;
         self.member(id)?.phase = Phase::Leaving;
-        self.require_replicas("add a node")?;
+        self.require_replicas()?;
         self.plan_move()
     }
 
@@ -99,8 +99,11 @@ impl Metadata {
         if self.member(removal.id)?.phase == Phase::Joining {
             self.forget(removal.id)?;
         } else {
+            // Fewer nodes than a replication factor may remain, since this copy is already lost.
             self.expel(removal)?;
-            self.require_replicas(&format!("start a new node with --replace {:x}", removal.id.0))?;
+            if self.members_that(Phase::stays).is_empty() {
+                return Err(invalid("no node would remain: `cancel` the decommission first"));
+            }
         }
         self.plan_move()
     }
@@ -209,16 +212,16 @@ impl Metadata {
         Ok(())
     }
 
-    fn require_replicas(&self, remedy: &str) -> Result<()> {
+    fn require_replicas(&self) -> Result<()> {
         let nodes = self.members_that(Phase::stays).len();
         if nodes == 0 {
-            return Err(invalid(format!("no node would remain: {remedy}")));
+            return Err(invalid("no node would remain: add a node"));
         }
         match self.schema.keyspaces().find(|(_, replication)| replication.factor() > nodes) {
             None => Ok(()),
             Some((name, replication)) => Err(invalid(format!(
                 "the keyspace {name} has {} replicas, and only {nodes} nodes would remain: \
-                 {remedy}, or lower the factor with ALTER KEYSPACE",
+                 add a node, or lower the factor with ALTER KEYSPACE",
                 replication.factor()
             ))),
         }

@@ -8,19 +8,38 @@ use quorate::WriteError;
 use quorate_core::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::{Node, TICK};
+use super::{Node, TICK, list};
 use crate::call::Call;
 use crate::consensus::Register;
 use crate::error::{Error, Result, Shortfall};
 use crate::level::Level;
-use crate::metadata::{Metadata, Phase};
-use crate::schema::Change;
+use crate::metadata::{Metadata, Phase, Version};
+use crate::schema::{Change, Target};
 use crate::uuid::random;
 
 impl Node {
     /// Returns whether the change had an effect.
     pub(crate) async fn change_schema(&self, change: &Change) -> Result<bool> {
-        self.amend(|metadata| metadata.change_schema(change)).await
+        let amending = self.amend(|metadata| {
+            let had_effect = metadata.change_schema(change)?;
+            let needs_all = match change.target {
+                // Nodes that are cut off would keep serving the old rows, even at QUORUM.
+                Target::Truncate(_) => true,
+                // The move could not finish, and meanwhile quorums would need the absent node.
+                Target::AlterKeyspace(_) => metadata.is_moving(),
+                _ => false,
+            };
+            if had_effect && needs_all {
+                self.require_all(metadata)?;
+            }
+            Ok((had_effect, metadata.lineage.head))
+        });
+        let (had_effect, former) = amending.await?;
+
+        if had_effect && matches!(change.target, Target::Truncate(_)) {
+            self.check_truncation(former)?;
+        }
+        Ok(had_effect)
     }
 
     /// Returns once all live nodes have the result. `change` runs again if another one comes first.
@@ -101,6 +120,32 @@ impl Node {
             return Err(Error::Unavailable(Shortfall { level: Level::QUORUM, needed, found }));
         }
         Ok(())
+    }
+
+    fn require_all(&self, metadata: &Metadata) -> Result<()> {
+        let needed = metadata.members_that(Phase::is_alive).len();
+        let found = needed - self.down_members(metadata).len();
+        if found < needed {
+            return Err(Error::Unavailable(Shortfall { level: Level::ALL, needed, found }));
+        }
+        Ok(())
+    }
+
+    /// Fails unless all members have a newer version than `former`. A link may just have broken.
+    fn check_truncation(&self, former: Version) -> Result<()> {
+        let mut silent = self.metadata()?.members_that(Phase::is_alive);
+        silent.retain(|id| {
+            let version = self.read_card(*id, |card| card.version).flatten();
+            *id != self.id && version.is_none_or(|it| it.number <= former.number)
+        });
+        if silent.is_empty() {
+            return Ok(());
+        }
+        Err(Error::Server(format!(
+            "the table is truncated, but {} may still serve its old rows: repeat the statement \
+             once all nodes are up",
+            list(silent)
+        )))
     }
 
     /// A peer that fails here fetches the version itself.

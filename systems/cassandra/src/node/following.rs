@@ -66,7 +66,7 @@ impl Node {
         loop {
             sleep(TICK).await;
             let asked_at = Instant::now();
-            // A change waits only for the nodes that are up, so this node may miss one otherwise.
+            // Changes skip the nodes that seem down. Without a majority, this may be one of them.
             if self.metadata().is_ok_and(|metadata| self.require_majority(&metadata).is_err()) {
                 let mut until = self.confirmed_until.lock();
                 *until = asked_at.min(*until);
@@ -107,7 +107,8 @@ impl Node {
             }
             let fetching = self.call_peer(id, Call::Fetch, self.acceptable_pause());
             let Ok::<Arc<Metadata>, _>(metadata) = fetching.await else { continue };
-            // An outsider may recall a ring of this node alone, where an empty store is complete.
+            // Take the first metadata only from a member. That of another node may date from when
+            // this node was alone, and its empty store would then count as complete.
             if self.metadata().is_err() && !metadata.phase(id).is_some_and(Phase::is_alive) {
                 continue;
             }
@@ -207,8 +208,8 @@ impl Node {
             if former.is_some() {
                 self.report(format_args!("{id} at {address} has joined the ring"));
             }
-            let is_found = address.port() == self.address.port() && address != self.address;
-            if id != self.id && !is_found {
+            let is_discoverable = address.port() == self.address.port() && address != self.address;
+            if id != self.id && !is_discoverable {
                 let rule = "--listen needs the same port and another IP address at each node";
                 self.report(format_args!("drivers will not find {id} at {address}: {rule}"));
             }

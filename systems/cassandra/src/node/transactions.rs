@@ -36,7 +36,7 @@ pub(super) enum Step<'a> {
 /// The value of a register, in MessagePack.
 #[derive(Default, Deserialize, Serialize)]
 struct Register {
-    /// Microseconds since 1970. They rise with each update, also if clocks disagree.
+    /// The time of the last update, in microseconds since 1970. It never decreases.
     time: i64,
     unfinished: Option<Update>,
 }
@@ -155,7 +155,8 @@ impl Node {
             let unknown = |miss: Miss| miss.or_graver(Miss::TimedOut { answered: 0 });
             self.commit_chosen(update, copies).await.map_err(unknown)?;
 
-            // A successor replaces the value anyway. If this fails, the update is written again.
+            // Clear the register, unless a queued transaction will. If clearing fails, the next
+            // transaction repeats the write, which is harmless.
             if !turn.has_successor() {
                 _ = turn.accept(pack(&register)).await;
             }

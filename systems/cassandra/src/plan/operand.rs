@@ -7,6 +7,7 @@ use bytes::{Buf as _, Bytes};
 use quorate_partitioning::CassandraMurmur3;
 
 use super::keys::{KEY_BYTES_MAX, key_value};
+use crate::catalog::is_system;
 use crate::clock::next_timestamp;
 use crate::cql::{Brackets, Choices, Function, Term};
 use crate::error::{Error, Result, check_limit, invalid};
@@ -103,7 +104,9 @@ impl Markers {
         let before = self.fields.len();
         let operand = self.convert(term, receiver)?;
         if self.fields.len() > before {
-            self.origins.extend(self.table.as_ref().map(|table| table.fingerprint(origin)));
+            // The types of system tables never change.
+            let table = self.table.as_ref().filter(|table| !is_system(&table.keyspace));
+            self.origins.extend(table.map(|table| table.fingerprint(origin)));
         }
         Ok(operand)
     }

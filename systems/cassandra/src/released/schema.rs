@@ -60,6 +60,11 @@ pub(crate) fn convert_schema(values: &[Bytes]) -> Result<(Schema, Migration)> {
         }
     }
 
+    for table in schema.tables().collect::<Vec<_>>() {
+        let columns = table.layout.columns();
+        schema.migrated_columns.extend(columns.map(|(_, column)| table.fingerprint(column)));
+    }
+
     let migration =
         schema.tables().map(|it| (keyspaces[&it.keyspace].prefix(&it), it.id)).collect();
     Ok((schema, migration))

@@ -72,7 +72,9 @@ impl Replica {
 /// A replica may continue a shard only while it is sure to have the latest total. So it begins a
 /// new one after a restart, after a rollback, and whenever the range may have left and returned.
 fn shard_name(store: &Store, run: u64) -> Bytes {
-    let numbers = [store.stats().rollbacks, store.layout().version()];
+    let layout = store.layout();
+    let running_move = if layout.target().is_some() { layout.version() } else { 0 };
+    let numbers = [store.stats().rollbacks, layout.last_finished_move(), running_move];
     let name = numbers.into_iter().fold(run, |name, it| SplitMix64::new(name ^ it).next_u64());
     Bytes::copy_from_slice(&name.to_be_bytes())
 }

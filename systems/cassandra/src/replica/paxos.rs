@@ -51,7 +51,8 @@ impl Replica {
         };
         let ticket = Ticket { replica: self, register };
 
-        let waiting = timeout(self.timeout, handover.lock_owned());
+        // After a longer wait, the coordinator would give up in the middle of the transaction.
+        let waiting = timeout(self.timeout / 2, handover.lock_owned());
         let handover = waiting.await.map_err(|_| Miss::Busy)?;
         Ok(Turn { ballot: None, handover, ticket })
     }

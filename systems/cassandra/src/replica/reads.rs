@@ -157,7 +157,7 @@ impl Replica {
                 return Ok(View { partitions, reached: walk.reached(), bytes: walk.bytes });
             }
 
-            // Some keys were no live rows.
+            // Some entries were deleted or expired, so scan further.
             wanted = (wanted * 4).min(KEYS_MAX);
         }
     }
@@ -174,7 +174,8 @@ impl Replica {
         Ok(looking.await??.into_iter().filter(|(key, _)| Kind::of(key).is_some()).collect())
     }
 
-    /// Also fails if this node has handed the keys over, and dropped them, before the snapshot.
+    /// Reads each entry again that has changed since its scan. That fails if this node has handed
+    /// the keys over, and dropped them, before the snapshot.
     async fn confirm(
         &self,
         mut scanned: Entries,

@@ -7,6 +7,9 @@
 //! Bound values have no types, so the id tells for which types the driver has encoded them. If
 //! these have changed, the answer is Invalid. After Unprepared, the Node.js driver would keep the
 //! old id, and encode for the new types. The fingerprints let even a restarted node see this.
+//!
+//! The ids of 0.1.1 are only the digest. Migrated columns therefore add no fingerprint while they
+//! keep their types, so that running applications keep their statements.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -40,10 +43,12 @@ impl Prepared {
         digest: Uuid,
         plan: Arc<Plan>,
         text_bytes: usize,
+        catalog: &Catalog,
     ) -> Result<Bytes> {
         check_limit("columns with bind markers", plan.origins.len(), ORIGINS_MAX)?;
-        let fingerprints = plan.origins.iter().flat_map(|it| it.to_be_bytes());
-        let id: Bytes = digest.0.into_iter().chain(fingerprints).collect();
+        let fingerprints = plan.origins.difference(&catalog.schema.migrated_columns);
+        let suffix = fingerprints.flat_map(|it| it.to_be_bytes());
+        let id: Bytes = digest.0.into_iter().chain(suffix).collect();
 
         let fields = plan.markers.len() + plan.result_fields().len();
         let bytes = text_bytes * BYTES_PER_CHARACTER + (fields + 1) * FIELD_BYTES;
@@ -87,8 +92,8 @@ pub(super) fn missing(id: &Bytes, catalog: &Catalog) -> Error {
 
 fn outdated() -> Error {
     invalid(
-        "the statement was prepared for columns that were dropped or have other types, or by an \
-        older release; prepare it again (in Node.js, call client.metadata.clearPrepared())",
+        "the statement was prepared for columns that were dropped or have other types; prepare \
+        it again (in Node.js, call client.metadata.clearPrepared())",
     )
 }
 
