@@ -211,6 +211,12 @@ impl Environment {
         }
     }
 
+    /// Sets whether this node has never been a member. Peers accept no other node as a candidate.
+    #[doc(hidden)]
+    pub fn set_newcomer(&self, is_newcomer: bool) {
+        self.gate.peers.lock().is_newcomer = is_newcomer;
+    }
+
     /// Returns a peer that rejected this node at their last contact, because this node was removed
     /// or has [another directory](Boot::pin_directories).
     ///

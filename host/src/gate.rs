@@ -48,8 +48,10 @@ pub(crate) struct Peers {
     pub(crate) removed: BTreeSet<NodeId>,
     /// Nodes that may connect although they are not peers.
     pub(crate) guests: BTreeSet<NodeId>,
-    /// A peer whose calls are refused, so that a connection proves its address.
+    /// A peer that is about to be added. Its calls are refused, so a connection proves its address.
     pub(crate) candidate: Option<NodeId>,
+    /// Whether this node may be a candidate. `false` until the log is replayed.
+    pub(crate) is_newcomer: bool,
     /// `None` if a peer may have any directory.
     pub(crate) pins: Option<Pins>,
     pub(crate) succession: Succession,
@@ -217,6 +219,14 @@ impl Gate for PeerGate {
 
     fn refuses_foreign_directories(&self) -> bool {
         true
+    }
+
+    fn is_newcomer(&self) -> bool {
+        self.peers.lock().is_newcomer
+    }
+
+    fn expects_newcomer(&self, peer: NodeId) -> bool {
+        self.peers.lock().candidate == Some(peer)
     }
 
     fn dial_failed(&self, peer: NodeId, address: &str, cause: &dyn Display) {

@@ -137,8 +137,8 @@ async fn harmful_changes_are_refused_and_change_nothing() {
 
 #[tokio::test]
 async fn a_mistyped_address_is_refused_although_the_new_node_dials() {
-    let mistype = async |authority| {
-        let mut log = Log::new(authority).await;
+    let mistype = async |is_external: bool| {
+        let mut log = Log::new(is_external.then(Arc::default)).await;
         log.start(3, &[0, 1, 2, 3]).await;
         let member = &log.nodes[&0];
         refused(member.add_member(NodeId(3), log.site.address(4)).await, "correct the address");
@@ -146,8 +146,15 @@ async fn a_mistyped_address_is_refused_although_the_new_node_dials() {
 
         finish(async || member.add_member(NodeId(3), log.site.address(3)).await).await;
         log.check(&[0, 1, 2, 3]).await;
+
+        // Another log with the same founders is given the address of this member.
+        let other = Log::new(is_external.then(Arc::default)).await;
+        let outcome = other.nodes[&0].add_member(NodeId(3), log.site.address(3)).await;
+        refused(outcome, "different clusters");
+        other.check(&[0, 1, 2]).await;
+        log.check(&[0, 1, 2, 3]).await;
     };
-    tokio::join!(mistype(None), mistype(Some(Arc::default())));
+    tokio::join!(mistype(false), mistype(true));
 }
 
 #[tokio::test]

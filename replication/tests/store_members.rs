@@ -117,6 +117,56 @@ async fn harmful_changes_are_refused_and_store_nothing() {
 }
 
 #[tokio::test]
+async fn a_member_of_another_store_with_the_same_founders_stays_out() {
+    let mut other = Cluster::new(&[0]).await;
+    other.add(1, &[0, 1]).await;
+    other.remove(0).await;
+
+    // The address is mistyped.
+    let mut cluster = Cluster::new(&[0]).await;
+    let outcome = cluster.nodes[&0].add_member(NodeId(1), other.site.address(1)).await;
+    refused(outcome, "different clusters");
+    cluster.check().await;
+    other.check().await;
+
+    // The settings already list the new node, which has a leftover directory.
+    let mut other = Cluster::new(&[0]).await;
+    other.add(1, &[0, 1]).await;
+    other.stop(1).await;
+    other.stop(0).await;
+    copy(&other.site.directory(1), &cluster.site.directory(1));
+    cluster.stop(0).await;
+    cluster.start(0, &[0, 1]).await;
+    cluster.start(1, &[0, 1]).await;
+    cluster.nodes[&1].get("k", All).await.unwrap_err();
+
+    let outcome = cluster.nodes[&0].add_member(NodeId(1), cluster.site.address(1)).await;
+    refused(outcome, "different clusters");
+    cluster.stop(1).await;
+    cluster.check().await;
+}
+
+#[tokio::test]
+async fn an_emptied_founder_with_the_settings_of_a_future_change_is_rebuilt() {
+    let mut cluster = Cluster::new(&[0, 1]).await;
+    cluster.stop(0).await;
+    cluster.site.empty(0);
+    cluster.start(0, &[0, 1, 2]).await;
+    cluster.write().await;
+    cluster.check().await;
+
+    // Without a member that calls, the former settings end the wait.
+    let mut cluster = Cluster::new(&[0]).await;
+    cluster.stop(0).await;
+    cluster.site.empty(0);
+    cluster.start(0, &[0, 1]).await;
+    cluster.shows(0, "waits to join").await;
+    cluster.stop(0).await;
+    cluster.start(0, &[0]).await;
+    ends(cluster.nodes[&0].ready()).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_member_that_answers_no_scan_prevents_a_change() {
     let mut cluster = Cluster::new(&[0, 1, 2]).await;
     cluster.stop(2).await;

@@ -91,6 +91,7 @@ impl Callers {
         self.store.protect(&mut core.replica);
         self.submit_queued(core, now);
         self.environment.set_leader(self.view.borrow().primary());
+        self.environment.set_newcomer(core.is_newcomer());
 
         let membership = core.membership_problem();
         self.environment.set_warning("members", membership.map(String::from));

@@ -23,7 +23,8 @@ pub struct Config {
     pub replicas: BTreeSet<NodeId>,
     /// Makes an empty log wait for a layout above version 0 that lists this node. Nodes other than
     /// the founders need this at each start. A sole founder needs it once others have joined, or it
-    /// would serve from a new disk until they reach it. Default: `false`.
+    /// would serve from a new disk until they reach it. A founder also stops waiting if another
+    /// one still has version 0. Default: `false`.
     pub is_joining: bool,
     /// The time after which a request fails. It must cover two round trips, two syncs, and the
     /// transfer of the siblings of one key. Default: 2 s.

@@ -275,6 +275,27 @@ impl Store {
         Found::of(self.local.table.get(item::position(key), key).map(|slot| &slot.item))
     }
 
+    /// Like [`peek`](Self::peek), without the versions that may stem from a rolled-back disk.
+    ///
+    /// Until all replicas of `key` have checked this disk since its start, only the latest writes
+    /// of this node are certain. Base a merge on this result: a deleted value that is copied into a
+    /// new version would survive the repair of the rollback.
+    #[must_use]
+    pub fn peek_trusted(&self, key: &[u8]) -> Found {
+        let identity = &self.local.identity;
+        let replicas = self.local.layout.current().replicas(key);
+        if identity.evidence.unmet.keys().all(|peer| !replicas.contains(peer)) {
+            return self.peek(key);
+        }
+
+        let own = self.local.table.get(item::position(key), key).and_then(|slot| {
+            let mut siblings = slot.item.siblings();
+            siblings.retain(|writer, _, values| *writer == identity.writer && !values.is_empty());
+            (!siblings.is_empty()).then(|| item::Item::new(&slot.item.shared_key(), &siblings))
+        });
+        Found::of(own.as_ref())
+    }
+
     /// Like [`peek`](Self::peek), for all keys with a value that follow `after`. Keys are ordered
     /// by their [position](Self::position), and then by their bytes.
     pub fn iter(&self, after: Option<&[u8]>) -> impl Iterator<Item = (Bytes, Found)> {

@@ -241,6 +241,8 @@ impl Shared {
             claims: witness.recall(node),
             is_connected,
             works_without,
+            is_newcomer: self.gate.as_ref().is_some_and(|gate| gate.is_newcomer()),
+            expects_newcomer: self.gate.as_ref().is_some_and(|gate| gate.expects_newcomer(node)),
             directories,
             first_claims: witness.first_claims(),
         }

@@ -31,6 +31,18 @@ pub trait Gate: Debug + Send + Sync + 'static {
         false
     }
 
+    /// Returns whether this node waits to be added to a cluster.
+    #[doc(hidden)]
+    fn is_newcomer(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the peer is about to be added, and must therefore be a newcomer.
+    #[doc(hidden)]
+    fn expects_newcomer(&self, _peer: NodeId) -> bool {
+        false
+    }
+
     /// Handles the report that `peer` runs at `address` with an old copy of its data directory.
     #[doc(hidden)]
     fn peer_went_back(&self, peer: NodeId, address: &str, cause: &dyn Display) {

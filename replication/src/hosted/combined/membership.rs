@@ -237,6 +237,15 @@ impl Combined {
         }
     }
 
+    /// Returns whether a log may add this node.
+    pub(in crate::hosted) fn is_newcomer(&self) -> bool {
+        if self.setup.has_external_authority {
+            // This roster has all nodes of the settings, so only entries show a membership.
+            return self.replica.status().last.index.0 == 0;
+        }
+        !self.roster.members.contains_key(&self.setup.node) && !self.is_removed()
+    }
+
     pub(in crate::hosted) fn is_removed(&self) -> bool {
         self.roster.removed.contains(&self.setup.node)
     }

@@ -29,8 +29,8 @@ impl Store {
     /// # Errors
     ///
     /// [`RequestError::Refused`] for a part of a host, an address or a removed id that cannot be
-    /// used, or a 65th member. The same unless the node answers at `address`, all members answer,
-    /// and other changes have finished. Nothing has changed then.
+    /// used, a node of another store, or a 65th member. The same unless the node answers at
+    /// `address`, all members answer, and other changes have finished. Nothing has changed then.
     ///
     /// `Unknown` after five times `request_timeout`, as for the copy of a large store. The members
     /// then finish the change by themselves, as they do if the future is dropped. Repeat the call

@@ -61,6 +61,9 @@ impl Peers {
         }
 
         let view = View { readiness: self.readiness(core), members: layout.members().collect() };
+        let has_been_member = view.members.contains(&self.config.node) || self.is_removed();
+        self.environment.set_newcomer(!has_been_member);
+
         if view.readiness == Err(Refused::Outdated) {
             self.environment.set_warning("outdated", Some(Refused::Outdated.to_string()));
         }
@@ -136,6 +139,12 @@ impl Peers {
         membership.connect(&self.environment, pending);
     }
 
+    /// Returns whether the store has other members, of which the settings name none.
+    fn has_outgrown_settings(&self, core: &Store) -> bool {
+        let mut others = core.layout().members().filter(|id| *id != self.config.node).peekable();
+        others.peek().is_some() && others.all(|id| !self.config.peers.contains_key(&id))
+    }
+
     fn is_removed(&self) -> bool {
         self.addresses.removed.contains(&self.config.node)
     }
@@ -153,10 +162,10 @@ impl Peers {
             )
         } else if status.condition == Condition::Refilling && status.awaited.is_empty() {
             Some("this old copy does not know the members: start them, and list them in `peers`")
-        } else if self.config.peers.len() == 1 && core.layout().members().count() > 1 {
+        } else if self.has_outgrown_settings(core) {
             Some(
-                "on an empty directory, this node would begin a second store: for its next start, \
-                 list all members in `peers`, and the founders in `replicas`",
+                "on an empty or restored directory, this node would begin a second store: for its \
+                 next start, list all members in `peers`, and the founders in `replicas`",
             )
         } else {
             None
@@ -184,4 +193,4 @@ impl Default for View {
 }
 
 pub(super) const START_OR_EXPEL: &str =
-    "start it and see its status, or call `expel_member` if it is lost for good";
+    "start it, repair what its status shows, or call `expel_member` if it is lost for good";

@@ -115,7 +115,25 @@ impl Local {
             local.identity.begin_rebuild();
             local.write_identity();
         }
+        if local.is_waiting_founder() && !local.config.is_joining {
+            local.rejoin_founders();
+        }
         Ok(local)
+    }
+
+    /// Returns whether this founder has started with `is_joining`, and has no later layout yet.
+    pub(super) fn is_waiting_founder(&self) -> bool {
+        self.identity.condition == Condition::NoMember
+            && self.identity.layout_version == 0
+            && self.layout.is_member(self.config.id)
+    }
+
+    /// Begins a rebuild under layout 0.
+    pub(super) fn rejoin_founders(&mut self) {
+        self.identity.condition = Condition::Refilling;
+        self.identity.begin_rebuild();
+        self.share_items();
+        self.write_identity();
     }
 
     pub(super) fn write_identity(&mut self) -> WriteId {

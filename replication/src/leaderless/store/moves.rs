@@ -51,7 +51,10 @@ impl Store {
         match &message.kind {
             Kind::Open { replicas_hash, layout } if *replicas_hash == own_hash => {
                 match layout.version.cmp(&self.local.layout.version()) {
-                    Ordering::Equal => return false,
+                    Ordering::Equal => {
+                        self.rejoin_founders(from);
+                        return false;
+                    }
                     Ordering::Less => self.send_layout(from),
                     // Showing the older version makes the peer send its layout.
                     Ordering::Greater => {
@@ -62,7 +65,9 @@ impl Store {
                 }
             }
             Kind::Layout { replicas_hash, layout } if *replicas_hash == own_hash => {
-                self.adopt(Arc::clone(layout));
+                if self.trusts_layouts_of(from) {
+                    self.adopt(Arc::clone(layout));
+                }
             }
             _ => return false,
         }
@@ -192,6 +197,22 @@ impl Store {
         }
         self.end_rebuild_if_copied();
         self.continue_move();
+    }
+
+    /// A store that orders its own layouts hears of each one from a member. Any other sender may
+    /// belong to a second store with the same founders.
+    fn trusts_layouts_of(&self, sender: NodeId) -> bool {
+        let orders_own_layouts = self.local.config.reserved_key.is_some();
+        !orders_own_layouts || !self.local.is_complete() || self.local.layout.is_member(sender)
+    }
+
+    /// Ends the wait of an emptied founder, if `sender` shows that the store has never changed.
+    fn rejoin_founders(&mut self, sender: NodeId) {
+        if self.local.is_waiting_founder() && self.local.layout.is_member(sender) {
+            self.local.rejoin_founders();
+            self.local.outputs.event(self.local.identity.condition);
+            self.connect_peers();
+        }
     }
 
     fn replace_peers(&mut self) {

@@ -1,8 +1,9 @@
 //! The bodies of the frames that carry claims.
 //!
 //! ```text
-//! recall   u8 1 | u8 flags: 1 is connected, 2 works without | u8 count | claim, ..
+//! recall   u8 1 | u8 flags | u8 count | claim, ..
 //!          | u8 count | u64 known directory, .. | u8 count | first claim of a run, ..
+//! flags    1 is connected, 2 works without, 4 is a newcomer, 8 expects a newcomer
 //! answer   u8 2 | u8 0 ready, 1 starting, 2 went back, 3 has forked, 4 keeps the first history,
 //!          5 may be a clone
 //! claim    u8 3 | claim
@@ -24,13 +25,18 @@ pub(in crate::tcp) enum Message {
 }
 
 /// The claims of the receiver that the sender remembers, and the sender's view of the receiver.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "these are the flags of the frame")]
 pub(in crate::tcp) struct Recall {
     pub(super) claims: Vec<Claim>,
     /// Whether the sender has another connection with the id of the receiver.
     pub(super) is_connected: bool,
     /// Whether the cluster of the sender works without the receiver.
     pub(super) works_without: bool,
+    /// Whether the sender waits to be added to a cluster.
+    pub(super) is_newcomer: bool,
+    /// Whether the sender is about to add the receiver to its cluster.
+    pub(super) expects_newcomer: bool,
     /// The directories of the cluster of the sender. Empty if the gates tell clusters apart.
     pub(super) directories: Vec<u64>,
     /// The claims of other nodes, by which the receiver finds a fork without meeting the old copy.
@@ -54,6 +60,12 @@ pub(in crate::tcp) enum Answer {
 impl Recall {
     /// Returns whether the senders of the two recalls belong to different clusters.
     pub(super) fn is_foreign_to(&self, other: &Self) -> bool {
+        // A node that is about to be added here, but is a member already, belongs elsewhere.
+        let refuses = |host: &Self, guest: &Self| host.expects_newcomer && !guest.is_newcomer;
+        if refuses(self, other) || refuses(other, self) {
+            return true;
+        }
+
         if self.directories.is_empty() || other.directories.is_empty() {
             return false;
         }
@@ -62,6 +74,13 @@ impl Recall {
             return false;
         }
         !self.directories.iter().any(|directory| other.directories.contains(directory))
+    }
+
+    fn flags(&self) -> u8 {
+        u8::from(self.is_connected)
+            | u8::from(self.works_without) << 1
+            | u8::from(self.is_newcomer) << 2
+            | u8::from(self.expects_newcomer) << 3
     }
 }
 
@@ -84,7 +103,7 @@ impl Wire for Message {
         match self {
             Self::Recall(recall) => {
                 out.put_u8(RECALL);
-                out.put_u8(u8::from(recall.is_connected) | u8::from(recall.works_without) << 1);
+                out.put_u8(recall.flags());
                 encode_list(&recall.claims, out, Claim::encode);
                 encode_list(&recall.directories, out, |directory, out| out.put_u64_le(*directory));
                 encode_list(&recall.first_claims, out, Claim::encode);
@@ -115,6 +134,8 @@ impl Wire for Message {
                     claims: decode_list(input, Claim::decode)?,
                     is_connected: flags & 1 != 0,
                     works_without: flags & 2 != 0,
+                    is_newcomer: flags & 4 != 0,
+                    expects_newcomer: flags & 8 != 0,
                     directories: decode_list(input, |input| Ok(input.try_get_u64_le()?))?,
                     first_claims: decode_list(input, Claim::decode)?,
                 }))
@@ -174,10 +195,8 @@ mod tests {
     fn nodes_are_foreign_only_if_both_have_met_the_other_id_and_share_no_directory() {
         let recall = |claims, directories: &[u64]| Recall {
             claims: vec![Claim::default(); claims],
-            is_connected: false,
-            works_without: false,
             directories: directories.to_vec(),
-            first_claims: Vec::new(),
+            ..Recall::default()
         };
         let member = recall(1, &[1, 2, 3]);
         for (case, other, is_foreign) in [
@@ -197,15 +216,23 @@ mod tests {
         let numbers = [1, 2, 3, 4, 5, 6].map(u64::to_le_bytes).concat();
         let recall = Recall {
             claims: vec![claim],
-            is_connected: false,
             works_without: true,
             directories: vec![7],
             first_claims: vec![claim],
+            ..Recall::default()
         };
         let cases = [
             (
                 Message::Recall(recall),
                 [&[1, 2, 1], &numbers[..], &[1], &7_u64.to_le_bytes(), &[1], &numbers].concat(),
+            ),
+            (
+                Message::Recall(Recall { is_newcomer: true, ..Recall::default() }),
+                vec![1, 4, 0, 0, 0],
+            ),
+            (
+                Message::Recall(Recall { expects_newcomer: true, ..Recall::default() }),
+                vec![1, 8, 0, 0, 0],
             ),
             (Message::Answer(Answer::Ready), vec![2, 0]),
             (Message::Answer(Answer::Starting), vec![2, 1]),
