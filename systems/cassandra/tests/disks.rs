@@ -163,6 +163,42 @@ async fn two_restored_nodes_keep_their_writes_when_the_third_returns() {
 }
 
 #[tokio::test]
+async fn a_write_to_an_old_copy_revives_no_other_cell_of_its_row() {
+    let mut cassandra = Cassandra::start(2, &["--sweep-interval-ms", "200"]).await;
+    for text in [
+        "CREATE TABLE ks.a (k int PRIMARY KEY, v text, w text) WITH gc_grace_seconds = 0",
+        "CREATE TABLE ks.n (k int PRIMARY KEY, n counter) WITH gc_grace_seconds = 0",
+        "UPDATE ks.a SET w = 'deleted' WHERE k = 1",
+        "UPDATE ks.n SET n = n + 100 WHERE k = 1",
+    ] {
+        cassandra.rows(1, ALL, text).await;
+    }
+    let store = cassandra.cluster.directory(2).join("rows");
+    assert!(cassandra.cluster.stop(2));
+    let snapshot = copy(&store);
+
+    cassandra.run_only(&[1, 2]).await;
+    for table in ["ks.a", "ks.n"] {
+        cassandra.rows(1, ALL, &format!("DELETE FROM {table} WHERE k = 1")).await;
+    }
+    cassandra.wait_for_metric(1, "partitions", 0).await;
+
+    cassandra.run_only(&[]).await;
+    replace(&store, snapshot);
+    cassandra.run_only(&[2]).await;
+    for _ in 0..20 {
+        cassandra.rows(2, ONE, "UPDATE ks.a SET v = 'new' WHERE k = 1").await;
+        cassandra.rows(2, ONE, "UPDATE ks.n SET n = n + 1 WHERE k = 1").await;
+    }
+
+    cassandra.restart(1);
+    cassandra.wait_for_report(2, "the directory is an old copy").await;
+    cassandra.wait_until_whole().await;
+    assert_eq!(cassandra.rows(1, ALL, "SELECT v, w FROM ks.a").await, ["new null"]);
+    assert_eq!(cassandra.rows(1, ALL, "SELECT n FROM ks.n").await, ["20"]);
+}
+
+#[tokio::test]
 async fn a_row_that_only_an_old_copy_has_moves_into_a_file() {
     let mut cassandra = Cassandra::start(2, &[]).await;
     let store = cassandra.cluster.directory(2).join("rows");

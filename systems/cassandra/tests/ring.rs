@@ -119,6 +119,45 @@ async fn a_dead_node_is_replaced_or_removed_and_cannot_return() {
 }
 
 #[tokio::test]
+async fn a_replacement_that_dies_is_replaced_in_turn() {
+    let mut cassandra = Cassandra::start(3, &[]).await;
+    for key in 0..2 {
+        cassandra.rows(1, ALL, &insert(key, 0, &"x".repeat(600_000))).await;
+    }
+    let tokens = cassandra.rows(3, ONE, TOKENS).await;
+    cassandra.run_only(&[1, 2]).await;
+
+    cassandra.set_fault(1, "SLOW", CRAWL).await;
+    cassandra.join(4, 1, &["--replace", "3"]).unwrap();
+    cassandra.wait_for_metric(1, "moving", 1).await;
+    cassandra.cluster.kill(4);
+    cassandra.set_fault(1, "SLOW", "").await;
+    cassandra.wait_for_side(&[1, 2]).await;
+
+    assert_like(cassandra.join(5, 1, &["--replace", "3"]).unwrap_err(), "pass --replace 4");
+    cassandra.join(5, 1, &["--replace", "4", "--max-store-mib", "1"]).unwrap();
+    cassandra.wait_for_side(&[1, 2, 5]).await;
+    assert_eq!(cassandra.rows(5, ONE, TOKENS).await, tokens);
+    assert_eq!(cassandra.rows(5, ONE, COUNT).await, ["2"]);
+    assert_like(cassandra.get(5, "/readyz").await, "the rows exceed --max-store-mib");
+}
+
+#[tokio::test]
+async fn a_death_cancels_a_decommission_that_would_leave_too_few_nodes() {
+    let mut cassandra = Cassandra::start(4, &[]).await;
+    cassandra.set_factor(1, 3).await;
+    cassandra.set_fault(3, "SLOW", CRAWL).await;
+    let leaving = cassandra.tool(1, "decommission 4");
+    cassandra.wait_for_metric(1, "moving", 1).await;
+    cassandra.cluster.kill(3);
+    cassandra.wait_for_side(&[1, 2, 4]).await;
+
+    cassandra.tool(1, "removenode 3").await.unwrap();
+    assert_like(leaving.await.unwrap_err(), "canceled");
+    assert_like(cassandra.tool(1, "status").await.unwrap(), "UN  1 .. UN  2 .. UN  4");
+}
+
+#[tokio::test]
 async fn a_stuck_join_says_what_it_waits_for_and_can_be_canceled() {
     let mut cassandra = Cassandra::start(1, &[]).await;
     cassandra.fill(1, ONE, "ks.t", (0..50).collect()).await;

@@ -64,12 +64,7 @@ impl Metadata {
         let mut slot = Slot(applicant.id);
         if let Some(removal) = applicant.replaces {
             // A replacement cannot wait for a move, since that move may wait for the dead node.
-            slot = self.member(removal.id)?.slot;
-            if self.members.values().any(|it| it.slot == slot && it.phase == Phase::Joining) {
-                let problem = format!("a join is under way for the tokens of {}", removal.id);
-                return Err(invalid(format!("{problem}: wait for it, or run `cancel`")));
-            }
-            self.expel(removal)?;
+            slot = self.vacate_slot(removal)?;
         } else {
             self.require_rest()?;
             check_limit("nodes", self.members.len() + 1, NODES_MAX)?;
@@ -101,8 +96,8 @@ impl Metadata {
         } else {
             // Fewer nodes than a replication factor may remain, since this copy is already lost.
             self.expel(removal)?;
-            if self.members_that(Phase::stays).is_empty() {
-                return Err(invalid("no node would remain: `cancel` the decommission first"));
+            if self.require_replicas().is_err() {
+                self.cancel_decommissions()?;
             }
         }
         self.plan_move()
@@ -120,9 +115,7 @@ impl Metadata {
         for id in joining {
             self.forget(id)?;
         }
-        for id in leaving {
-            self.member(id)?.phase = Phase::Normal;
-        }
+        self.cancel_decommissions()?;
         self.plan_move()
     }
 
@@ -154,9 +147,9 @@ impl Metadata {
             )));
         }
 
-        for (other, Member { addresses: taken, .. }) in &self.members {
+        for (other, Member { addresses: taken, phase, .. }) in &self.members {
             let is_taken = taken.peers == addresses.peers || taken.clients == addresses.clients;
-            if is_taken && replaces.is_none_or(|removal| removal.id != *other) {
+            if is_taken && phase.is_alive() && replaces.is_none_or(|removal| removal.id != *other) {
                 return Err(invalid(format!(
                     "{other} has the same address: correct --peers and --listen, or pass \
                      --replace {:x}",
@@ -178,6 +171,37 @@ impl Metadata {
         }
         for member in self.members.values_mut() {
             member.phase = Phase::Normal;
+        }
+        Ok(())
+    }
+
+    /// Gives up a dead node, or its replacement that has died too. Returns their tokens.
+    fn vacate_slot(&mut self, removal: Removal) -> Result<Slot> {
+        let slot = self.member(removal.id)?.slot;
+        let holder = |phase| {
+            self.members_that(|it| it == phase).into_iter().find(|id| self.members[id].slot == slot)
+        };
+
+        match (holder(Phase::Joining), holder(Phase::Dead)) {
+            (None, _) => self.expel(removal)?,
+            (Some(successor), Some(_)) if successor == removal.id => self.forget(successor)?,
+            (Some(successor), Some(_)) => {
+                return Err(invalid(format!(
+                    "{successor} is replacing {}: wait for it, or pass --replace {:x} if it is dead",
+                    removal.id, successor.0
+                )));
+            }
+            (Some(joining), None) => {
+                let remedy = "run `cancel`, and start this node without --replace";
+                return Err(invalid(format!("{joining} has not joined yet: {remedy}")));
+            }
+        }
+        Ok(slot)
+    }
+
+    fn cancel_decommissions(&mut self) -> Result<()> {
+        for id in self.members_that(|phase| phase == Phase::Leaving) {
+            self.member(id)?.phase = Phase::Normal;
         }
         Ok(())
     }

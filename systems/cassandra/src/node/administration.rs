@@ -57,6 +57,9 @@ impl Node {
             Error::Unavailable(Shortfall { needed, found, .. }) => Error::Overloaded(format!(
                 "the change needs a majority of {needed} nodes, and {found} are up; {RECOVERY}"
             )),
+            Error::Overloaded(problem) if !self.is_confirmed() => {
+                Error::Overloaded(format!("{problem}; {RECOVERY}"))
+            }
             other => other,
         });
         timeout(CONNECTING_MAX, send(stream, &response)).await?
@@ -90,6 +93,10 @@ impl Node {
         let own = self.problem().into_iter().chain(self.warnings());
         let mut remarks: Vec<_> = own.map(|remark| format!("{}: {remark}", self.id)).collect();
         remarks.extend(self.describe_move(&metadata));
+        for id in self.live_peers().into_iter().filter(|id| self.has_full_disk(*id)) {
+            remarks.push(format!("{id}: the disk is full"));
+        }
+
         let nodes = metadata.members.len();
         for (name, _) in metadata.schema.keyspaces().filter(|(_, it)| it.factor() > nodes) {
             remarks.push(format!("{name} has fewer replicas than its factor: add nodes"));

@@ -8,7 +8,7 @@ use quorate_systems::Failure;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::following::CONFLICT;
-use super::{Node, TICK};
+use super::{MAKE_ROOM, Node, TICK};
 use crate::consensus::RECOVERY;
 use crate::directory::ROWS;
 use crate::error::{Error, Result};
@@ -43,6 +43,11 @@ impl Node {
         let of_log = self.replica.log.checks.warnings().into_iter();
         let mut warnings: Vec<_> = of_log.map(|warning| format!("{ROWS}: {warning}")).collect();
         warnings.extend(self.lost_writes.warning());
+        // Other replicas and moves can fill a store beyond its limit.
+        if self.replica.status().bytes > u64::from(self.options.max_store_mib) << 20 {
+            let remedy = "raise it, delete rows, or add a node";
+            warnings.push(format!("the rows exceed --max-store-mib, so writes fail: {remedy}"));
+        }
         warnings.extend(self.conflicting_peers().iter().map(|id| format!("{id} {CONFLICT}")));
         warnings.extend(self.consensus.warnings());
         if self.is_serving() && !self.is_confirmed() {
@@ -115,7 +120,7 @@ impl Node {
             return Some(format!("{ROWS}: {impairment}"));
         }
         if self.has_full_disk(self.id) {
-            return Some("the disk is full".to_owned());
+            return Some(format!("the disk is full: {MAKE_ROOM}"));
         }
         if let Some(obstacle) = self.obstacle.lock().clone() {
             return Some(obstacle);

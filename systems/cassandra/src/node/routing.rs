@@ -17,7 +17,7 @@ use quorate_core::NodeId;
 use quorate_replication::leaderless::{Layout, Placement};
 use tokio::time::{Instant, sleep};
 
-use super::Node;
+use super::{MAKE_ROOM, Node};
 use crate::call::{Call, Miss};
 use crate::error::{Error, Result, Shortfall, WriteKind};
 use crate::key::bucket;
@@ -187,7 +187,9 @@ impl Miss {
         match self {
             Self::Absent | Self::Moved => Error::Unavailable(shortfall),
             Self::Busy => Error::Overloaded("the replicas have too much unfinished work".into()),
-            Self::DiskFull => Error::Overloaded("the disks of the replicas are full".into()),
+            Self::DiskFull => {
+                Error::Overloaded(format!("the disks of the replicas are full: {MAKE_ROOM}"))
+            }
             Self::Refused(error) => error,
             Self::TimedOut { answered } => {
                 shortfall.found = answered;

@@ -9,8 +9,14 @@ use super::{Cell, Partition, Row};
 
 impl Partition {
     /// Adds `amount` to the total that this partition has for `shard`, and writes the sum there.
-    /// The new cell wins against all cells and tombstones that the row has here and in `read`.
-    pub(crate) fn increment(&mut self, row: &Bytes, mut shard: Cell, amount: i64, read: &Self) {
+    /// The returned cell wins against all cells and tombstones that the row has here and in `read`.
+    pub(crate) fn increment(
+        &mut self,
+        row: &Bytes,
+        mut shard: Cell,
+        amount: i64,
+        read: &Self,
+    ) -> Cell {
         let deleted_at = read.deleted_at(row, shard.column);
         let own = self.column(row, shard.column).iter().find(|cell| cell.path == shard.path);
         let total = match own {
@@ -23,7 +29,8 @@ impl Partition {
             shard.timestamp = shard.timestamp.max(last.saturating_add(1));
         }
         shard.value = Some(Bytes::copy_from_slice(&total.wrapping_add(amount).to_be_bytes()));
-        self.write(row.clone(), vec![shard]);
+        self.write(row.clone(), vec![shard.clone()]);
+        shard
     }
 }
 

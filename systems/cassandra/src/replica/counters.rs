@@ -13,7 +13,7 @@ use super::{Replica, run_all};
 use crate::call::{Miss, Outcome};
 use crate::key::PartitionKey;
 use crate::mutation::{Edit, EditKind};
-use crate::partition::{Cell, Partition};
+use crate::partition::{Cell, Extent, Part, Partition};
 
 impl Replica {
     /// Applies the increments of each row atomically.
@@ -51,17 +51,21 @@ impl Replica {
         let Self { run, max_bytes, .. } = *self;
         let adding = self.request(move |store, now| {
             let path = shard_name(store, run);
-            let change = Change::new(store, &key, key.row(&edits[0].row), |cells| {
-                for edit in &edits {
-                    let Edit { column, timestamp, kind: EditKind::Increment(amount), .. } = *edit
-                    else {
-                        continue;
-                    };
-                    let shard =
-                        Cell { column, path: path.clone(), timestamp, value: None, ends_at: None };
-                    cells.increment(&edit.row, shard, amount, &read);
-                }
-            })?;
+            let row = &edits[0].row;
+            let mut present = key.decode(&store.peek(&key.row(row)).values)?;
+            let mut cells = Partition::default();
+            for edit in &edits {
+                let Edit { column, timestamp, kind: EditKind::Increment(amount), .. } = *edit
+                else {
+                    continue;
+                };
+                let shard =
+                    Cell { column, path: path.clone(), timestamp, value: None, ends_at: None };
+                cells.write(row.clone(), vec![present.increment(row, shard, amount, &read)]);
+            }
+
+            let part = Part { extent: Extent::Row(row.clone()), cells };
+            let change = Change::merging(store, &key, &part)?;
             check_room(store, change.growth(), max_bytes, true)?;
             change.write(store, now, copies)
         });

@@ -15,6 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::log::{Log, REMEDY, corrupt};
+use super::writes::SIBLINGS_MAX;
 use super::{Replica, Replies};
 use crate::arguments::Options;
 use crate::directory::ROWS;
@@ -35,8 +36,8 @@ pub(crate) fn store_config(id: NodeId, founders: BTreeSet<NodeId>, options: &Opt
     config.max_store_bytes = u64::MAX;
     // Room for the merge of full siblings.
     config.max_value_bytes = 4 * VALUE_BYTES_MAX;
-    // Each write replaces all siblings at its replica, so it never meets this limit.
-    config.max_siblings = 16;
+    // Writes merge the siblings long before they meet this limit.
+    config.max_siblings = SIBLINGS_MAX;
     config.has_lost_records = options.accept_lost_records;
     config
 }
@@ -73,7 +74,7 @@ impl Opened {
                 sleep(UPKEEP_INTERVAL).await;
                 replica.save_mark().await;
                 let checked = Arc::clone(&replica);
-                _ = spawn_blocking(move || checked.log.checks.inspect()).await;
+                _ = spawn_blocking(move || checked.log.inspect()).await;
                 replica.export_set_aside().await;
 
                 // The node cannot continue without a place for its log.

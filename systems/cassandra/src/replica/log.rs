@@ -19,6 +19,7 @@ use crate::arguments::Options;
 /// The driver borrows the log, so that its mark can be saved meanwhile.
 pub(crate) struct Log {
     pub(super) path: PathBuf,
+    files: DataDir,
     records: RecordStore<Record, Guarded<Directory>>,
     /// Finds deleted and corrupt segments.
     pub(crate) checks: Run<Guarded<Directory>>,
@@ -38,6 +39,7 @@ impl Log {
         // No record is read after the replay.
         config.tail_cache_bytes = 0;
 
+        files.use_reserve();
         let mut salvaged = files.resume_salvage()?;
         if salvaged.is_none() && options.accept_lost_records {
             salvaged = files.salvage(&config)?;
@@ -68,12 +70,25 @@ impl Log {
         }
         let checks = Run::open(DataDir::new(disk()?), vec![records.wal().clone()], WITHOUT_CLAIMS)?;
         let _writer = records.wal().spawn_io_thread()?;
-        Ok(Self { path, records, checks, is_full: AtomicBool::new(false), _writer })
+        Ok(Self { path, files, records, checks, is_full: AtomicBool::new(false), _writer })
     }
 
     /// Returns whether the log refuses writes, so that other replicas should take the requests.
     pub(crate) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed) || self.checks.is_stalled()
+    }
+
+    /// Checks the files, and keeps some space for a full disk. Blocks.
+    pub(super) fn inspect(&self) {
+        self.checks.inspect();
+        if !self.is_full() {
+            self.files.keep_reserve();
+        }
+    }
+
+    /// Makes room on a full disk, because the log shrinks only after further writes. Blocks.
+    pub(crate) fn use_reserve(&self) {
+        self.files.use_reserve();
     }
 
     /// Notes the length of the log beside it, and blocks. After a failure, the former mark stays.

@@ -28,7 +28,7 @@ pub(crate) struct Spread {
     pub(crate) has_all: bool,
 }
 
-/// A new value for a key. It must be written in the step in which it was made.
+/// A new value for a key. Build and write it in one call to the store, so no write comes between.
 pub(super) struct Change {
     key: Bytes,
     own: Found,
@@ -79,7 +79,7 @@ impl Replica {
         let max_bytes = self.max_bytes;
         let setting = self.request(move |store, now| {
             let change = Change { key: key.clone(), own: store.peek(&key), value: value.clone() };
-            // The entry may hold deletions, so it may use their reserve.
+            // A batch may consist of deletions, so it gets their higher limit.
             check_room(store, change.growth(), max_bytes, false)?;
             change.write(store, now, copies)
         });
@@ -160,14 +160,31 @@ impl Change {
         stored: Bytes,
         edit: impl FnOnce(&mut Partition),
     ) -> Outcome<Self> {
-        let own = store.peek(&stored);
+        Self::replacing(store.peek(&stored), key, stored, edit)
+    }
+
+    /// Leaves the values that may stem from a rolled-back disk as siblings, so that the store can
+    /// still take them out. Their cells may have been deleted.
+    pub(super) fn merging(store: &Store, key: &PartitionKey, part: &Part) -> Outcome<Self> {
+        let stored = locate(store, key, part);
+        let all = store.peek(&stored);
+
+        // Each restart while a replica is down adds a sibling, and their merge must fit one value.
+        let bytes: usize = all.values.iter().map(Bytes::len).sum();
+        let has_room = all.values.len() < SIBLINGS_MAX / 2 && bytes < 2 * VALUE_BYTES_MAX;
+        let replaced = if has_room { store.peek_trusted(&stored) } else { all };
+        Self::replacing(replaced, key, stored, |cells| cells.merge(part.cells.clone()))
+    }
+
+    fn replacing(
+        own: Found,
+        key: &PartitionKey,
+        stored: Bytes,
+        edit: impl FnOnce(&mut Partition),
+    ) -> Outcome<Self> {
         let mut cells = key.decode(&own.values)?;
         edit(&mut cells);
         Ok(Self { key: stored, own, value: key.encode(&cells) })
-    }
-
-    pub(super) fn merging(store: &Store, key: &PartitionKey, part: &Part) -> Outcome<Self> {
-        Self::new(store, key, locate(store, key, part), |cells| cells.merge(part.cells.clone()))
     }
 
     /// `Store::put` would also replace values that only other replicas hold, and lose their cells.
@@ -216,7 +233,7 @@ pub(super) fn locate(store: &Store, key: &PartitionKey, part: &Part) -> Bytes {
         Extent::Range(range) => range,
     };
 
-    // Queues delete ever longer ranges from one end. In a shared value, each replaces the last.
+    // Deletions with a common bound share a key, so repeating `WHERE c < ?` keeps one tombstone.
     let shared = key.deletion(if range.end == end_of(&[]) { &range.end } else { &range.start });
     if store.peek(&shared).values.iter().map(Bytes::len).sum::<usize>() < SHARED_BYTES_MAX {
         return shared;
@@ -243,3 +260,4 @@ pub(super) fn check_room(
 /// As in `Status::bytes`.
 pub(super) const KEY_OVERHEAD_BYTES: usize = 250;
 const SHARED_BYTES_MAX: usize = 1024;
+pub(super) const SIBLINGS_MAX: usize = 16;
