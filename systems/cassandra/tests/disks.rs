@@ -270,8 +270,8 @@ async fn a_corrupt_or_missing_log_is_not_taken_for_an_empty_one() {
     cassandra.rows(1, ONE, &insert(1, 1, &"x".repeat(10_000))).await;
     cassandra.rows(1, ONE, &insert(2, 1, "")).await;
     assert!(cassandra.cluster.stop(1));
-    let mut files = copy(&cassandra.cluster.directory(1).join("rows")).into_iter();
-    let (path, mut bytes) = files.find(|(_, bytes)| bytes.len() > 10_000).unwrap();
+    let path = cassandra.cluster.directory(1).join("rows").join(SEGMENT);
+    let mut bytes = fs::read(&path).unwrap();
     bytes[5000] ^= 1;
     fs::write(&path, bytes).unwrap();
     assert_like(cassandra.cluster.start(1, &[]).unwrap_err(), "rows .. move the directory away");

@@ -90,5 +90,5 @@ const KEYS_PER_CLIENT: usize = 500;
 /// Later passes overwrite the keys, so that both sides must also shorten their logs.
 const PASSES: usize = 4;
 
-const FLOOR: f64 = 0.3;
+const FLOOR: f64 = 0.5;
 const AIM: f64 = 1.0;
