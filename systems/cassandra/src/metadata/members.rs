@@ -187,7 +187,7 @@ impl Metadata {
             (Some(successor), Some(_)) if successor == removal.id => self.forget(successor)?,
             (Some(successor), Some(_)) => {
                 return Err(invalid(format!(
-                    "{successor} is replacing {}: wait for it, or pass --replace {:x} if it is dead",
+                    "{successor} is replacing {}: wait, or pass --replace {:x} if it is dead",
                     removal.id, successor.0
                 )));
             }
