@@ -167,7 +167,7 @@ fn list(nodes: impl IntoIterator<Item = NodeId>) -> String {
     nodes.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-const MAKE_ROOM: &str = "free some space, or truncate a table and restart the full nodes";
+const MAKE_ROOM: &str = "free some space, or truncate a large table, and restart if it stays full";
 
 const NO_ANSWER: Miss = Miss::TimedOut { answered: 0 };
 const ABSENT: Outcome<()> = Err(Miss::Absent);

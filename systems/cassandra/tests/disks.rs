@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use mini_cassandra::client::Query;
 use quorate_systems::DiskFault;
 
-use crate::kit::{ALL, COUNT, Cassandra, ONE, QUORUM, assert_like, insert};
+use crate::kit::{ALL, COUNT, Cassandra, ONE, QUORUM, assert_like, eventually, insert};
 
 #[tokio::test]
 async fn an_emptied_node_forwards_and_never_answers_from_its_own_copy() {
@@ -69,6 +69,26 @@ async fn an_only_node_with_a_full_disk_refuses_writes_and_serves_reads() {
     assert_eq!(cassandra.rows(1, ONE, "SELECT v FROM ks.t WHERE k = 1").await, ["a"]);
     fs::remove_file(switch).unwrap();
     cassandra.wait_for_rows(1, ONE, &insert(1, 1, "b"), &[]).await;
+}
+
+#[tokio::test]
+async fn a_truncation_frees_a_full_disk() {
+    let cassandra = Cassandra::with_timeout(1, "2000", &[]).await;
+    let directory = cassandra.cluster.directory(1);
+    let large = |key| insert(key, 1, &"x".repeat(900_000));
+    cassandra.create("kept", 1).await;
+    cassandra.wait_for_rows(1, ONE, &large(0).replace("ks.t", "kept.t"), &[]).await;
+    for key in 0..24 {
+        cassandra.wait_for_rows(1, ONE, &large(key), &[]).await;
+    }
+
+    fs::write(directory.join(DiskFault::NearlyFull.file_name()), "").unwrap();
+    assert_like(cassandra.error(1, ONE, &large(24)).await, "0x1100");
+    assert_like(cassandra.error(1, ONE, &large(25)).await, "0x1001 .. truncate");
+
+    cassandra.rows(1, ONE, "TRUNCATE ks.t").await;
+    eventually(async || !directory.join("rows").join(SEGMENT).exists()).await;
+    cassandra.wait_for_rows(1, ONE, "SELECT k FROM kept.t", &["0"]).await;
 }
 
 #[tokio::test]

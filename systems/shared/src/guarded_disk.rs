@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate::quorate_core::{Disk, File};
 use rustix::fs::statvfs;
@@ -15,6 +16,7 @@ pub struct Guarded<T> {
     inner: T,
     root: Arc<Path>,
     injects_faults: bool,
+    is_shrinking: Arc<AtomicBool>,
 }
 
 /// A fault of a [`Guarded`] disk.
@@ -25,6 +27,8 @@ pub enum DiskFault {
     Full,
     /// Reads, writes and syncs fail.
     Failing,
+    /// Only the reserve is left.
+    NearlyFull,
 }
 
 impl DiskFault {
@@ -34,6 +38,7 @@ impl DiskFault {
         match self {
             Self::Full => "FULL",
             Self::Failing => "FAILING",
+            Self::NearlyFull => "NEARLY_FULL",
         }
     }
 }
@@ -42,11 +47,23 @@ impl<T> Guarded<T> {
     /// Wraps `inner`, which is on the file system of the directory `root`. With `injects_faults`,
     /// the disk has a [`DiskFault`] while `root` has the file of that fault.
     pub fn new(inner: T, root: &Path, injects_faults: bool) -> Self {
-        Self { inner, root: root.into(), injects_faults }
+        Self { inner, root: root.into(), injects_faults, is_shrinking: Arc::default() }
+    }
+
+    /// Lets all writes use half of the reserve while `is_shrinking` is set. Some logs must write
+    /// before they can free any space.
+    #[must_use]
+    pub fn with_shrinking(self, is_shrinking: Arc<AtomicBool>) -> Self {
+        Self { is_shrinking, ..self }
     }
 
     fn wrap<F>(&self, inner: F) -> Guarded<F> {
-        Guarded { inner, root: Arc::clone(&self.root), injects_faults: self.injects_faults }
+        Guarded {
+            inner,
+            root: Arc::clone(&self.root),
+            injects_faults: self.injects_faults,
+            is_shrinking: Arc::clone(&self.is_shrinking),
+        }
     }
 
     fn working(&self) -> io::Result<&T> {
@@ -67,9 +84,14 @@ impl<T> Guarded<T> {
         // Without these numbers, the write itself finds out.
         let Ok(space) = statvfs(&*self.root) else { return false };
         let capacity = space.f_blocks.saturating_mul(space.f_frsize);
-        let free = space.f_bavail.saturating_mul(space.f_frsize);
         let reserve = RESERVE_BYTES_MAX.min(capacity / 8);
-        let kept = if bytes <= SHORT_WRITE_BYTES { reserve / 2 } else { reserve };
+        let mut free = space.f_bavail.saturating_mul(space.f_frsize);
+        if self.has(DiskFault::NearlyFull) {
+            free = free.min(reserve);
+        }
+
+        let is_urgent = bytes <= SHORT_WRITE_BYTES || self.is_shrinking.load(Ordering::Relaxed);
+        let kept = if is_urgent { reserve / 2 } else { reserve };
         free.saturating_sub(bytes) < kept
     }
 

@@ -140,11 +140,6 @@ impl Node {
 
         self.install(&metadata, &mut saved_version).await;
         let view = View::new(metadata);
-        let is_dropped = |table| !view.catalog.tables.contains_key(table);
-        if former.as_ref().is_some_and(|it| it.catalog.tables.keys().any(is_dropped)) {
-            let replica = Arc::clone(&self.replica);
-            spawn_blocking(move || replica.log.use_reserve());
-        }
         *self.view.write() = Some(view.clone());
         self.update_links();
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{NodeId, Storage as _, Timer as _, Transport};
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{Condition, Config, Layout, Record, Store};
+use quorate_replication::leaderless::{Condition, Config, Layout, Record, Scan, Store};
 use quorate_systems::{Failure, report, with_causes};
 use quorate_transport::{Host, Tokio, drive};
 use tokio::task::spawn_blocking;
@@ -20,6 +21,7 @@ use super::{Replica, Replies};
 use crate::arguments::Options;
 use crate::directory::ROWS;
 use crate::partition::VALUE_BYTES_MAX;
+use crate::schema::TableId;
 use crate::uuid::random;
 
 /// A replica that does not run yet.
@@ -74,7 +76,7 @@ impl Opened {
                 sleep(UPKEEP_INTERVAL).await;
                 replica.save_mark().await;
                 let checked = Arc::clone(&replica);
-                _ = spawn_blocking(move || checked.log.inspect()).await;
+                _ = spawn_blocking(move || checked.log.inspect(checked.status().bytes)).await;
                 replica.export_set_aside().await;
 
                 // The node cannot continue without a place for its log.
@@ -94,8 +96,14 @@ impl Opened {
 
 impl Replica {
     /// Takes effect before all later requests. A store with a full queue ignores it.
-    pub(crate) fn set_layout(&self, layout: Layout) {
-        _ = self.handle.with(|store, _, now| store.set_layout(now, layout));
+    pub(crate) fn set_layout(self: &Arc<Self>, layout: Layout) {
+        let replica = Arc::clone(self);
+        _ = self.handle.with(move |store, _, now| {
+            if replica.log.is_full() && has_dropped_rows(store, &layout) {
+                replica.log.has_blocked_drop.store(true, Ordering::Relaxed);
+            }
+            store.set_layout(now, layout);
+        });
     }
 
     /// Returns whether so many replicas of `key` answer this one.
@@ -136,6 +144,19 @@ impl Replica {
             sleep(STATUS_INTERVAL).await;
         }
     }
+}
+
+/// Returns whether `store` has rows of a table that `layout` lacks. Visits one key of each table.
+fn has_dropped_rows(store: &Store, layout: &Layout) -> bool {
+    let mut next_table = Some(Bytes::new());
+    while let Some(start) = next_table {
+        let Some((key, _)) = store.peek_range(&Scan::new(start..)).next() else { break };
+        if layout.current().replicas(&key).is_empty() {
+            return true;
+        }
+        next_table = key.get(..size_of::<TableId>()).and_then(|table| Scan::prefix(table).end);
+    }
+    false
 }
 
 /// Streams the records, because a log can be much larger than its store.

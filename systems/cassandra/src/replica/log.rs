@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt as _;
@@ -24,6 +25,10 @@ pub(crate) struct Log {
     /// Finds deleted and corrupt segments.
     pub(crate) checks: Run<Guarded<Directory>>,
     is_full: AtomicBool,
+    /// Whether the log may use the reserve of its disk.
+    is_shrinking: Arc<AtomicBool>,
+    /// Whether a full disk has kept the store from dropping a table since the last inspection.
+    pub(super) has_blocked_drop: AtomicBool,
     _writer: IoThread<Guarded<Directory>>,
 }
 
@@ -32,14 +37,18 @@ impl Log {
     pub(super) fn open(data: &Path, name: &str, options: &Options) -> Result<Self, Failure> {
         let path = data.join(name);
         let files = DataDir::create(&path)?;
-        let disk = || Directory::new(&path).map(|it| Guarded::new(it, data, options.faults));
+        let is_shrinking = Arc::default();
+        let guard = |directory| {
+            Guarded::new(directory, data, options.faults).with_shrinking(Arc::clone(&is_shrinking))
+        };
+        let disk = || Directory::new(&path).map(guard);
+
         let mut config = Config::default();
         config.segment_bytes = SEGMENT_BYTES;
         config.preallocate = Preallocate::ZeroAhead { step: PREALLOCATED_BYTES };
         // No record is read after the replay.
         config.tail_cache_bytes = 0;
 
-        files.use_reserve();
         let mut salvaged = files.resume_salvage()?;
         if salvaged.is_none() && options.accept_lost_records {
             salvaged = files.salvage(&config)?;
@@ -70,7 +79,16 @@ impl Log {
         }
         let checks = Run::open(DataDir::new(disk()?), vec![records.wal().clone()], WITHOUT_CLAIMS)?;
         let _writer = records.wal().spawn_io_thread()?;
-        Ok(Self { path, files, records, checks, is_full: AtomicBool::new(false), _writer })
+        Ok(Self {
+            path,
+            files,
+            records,
+            checks,
+            is_full: AtomicBool::new(false),
+            is_shrinking,
+            has_blocked_drop: AtomicBool::new(false),
+            _writer,
+        })
     }
 
     /// Returns whether the log refuses writes, so that other replicas should take the requests.
@@ -78,17 +96,14 @@ impl Log {
         self.is_full.load(Ordering::Relaxed) || self.checks.is_stalled()
     }
 
-    /// Checks the files, and keeps some space for a full disk. Blocks.
-    pub(super) fn inspect(&self) {
+    /// Checks the files, and opens the reserve while further writes will free space. Blocks.
+    pub(super) fn inspect(&self, store_bytes: u64) {
         self.checks.inspect();
-        if !self.is_full() {
-            self.files.keep_reserve();
-        }
-    }
 
-    /// Makes room on a full disk, because the log shrinks only after further writes. Blocks.
-    pub(crate) fn use_reserve(&self) {
-        self.files.use_reserve();
+        // The store compacts its log to twice its own size.
+        let is_compacting = self.files.used_bytes() > 2 * (store_bytes + u64::from(SEGMENT_BYTES));
+        let has_blocked_drop = self.has_blocked_drop.swap(false, Ordering::Relaxed);
+        self.is_shrinking.store(is_compacting || has_blocked_drop, Ordering::Relaxed);
     }
 
     /// Notes the length of the log beside it, and blocks. After a failure, the former mark stays.
