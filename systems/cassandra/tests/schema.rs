@@ -40,11 +40,11 @@ async fn a_truncation_fails_unless_every_node_has_confirmed_it() {
     let cassandra = Cassandra::start(3, &[]).await;
     cassandra.rows(1, ALL, &insert(1, 1, "old")).await;
 
-    // The others have not noticed the silence yet.
-    cassandra.cluster.suspend(3);
+    // The others have not noticed the silence yet, and Raft keeps its leader.
+    cassandra.set_fault(3, "SIDE", "3").await;
     cassandra.error(1, ONE, "TRUNCATE ks.t").await;
 
-    cassandra.cluster.resume(3);
+    cassandra.set_fault(3, "SIDE", "").await;
     cassandra.wait_for_rows(1, ONE, "TRUNCATE ks.t", &[]).await;
     assert_eq!(cassandra.rows(3, ONE, COUNT).await, ["0"]);
     assert_eq!(cassandra.metric(3, "lost_writes").await, 0);
