@@ -78,7 +78,12 @@ fn a_released_schema_keeps_its_tables_and_their_keys() {
         \xc2\x93\xa1r\xa4Uuid\xc2\x93\xa4note\x04\x05\xa1b\
         \x92\x93\x01\x03\x81\xafNetworkTopology\x02\x80\xa1c\x92\x93\x02\x03\xc0\x80";
     let (converted, migration) = convert_schema(&[Bytes::from_static(stored)]).unwrap();
-    assert!(converted == schema());
+    let mut expected = schema();
+    for table in schema().tables() {
+        let columns = table.layout.columns();
+        expected.migrated_columns.extend(columns.map(|(_, column)| table.fingerprint(column)));
+    }
+    assert!(converted == expected);
     assert!(convert_schema(&[[&[2], &stored[1..]].concat().into()]).is_err());
 
     // With another prefix, the table would lose all its rows.
