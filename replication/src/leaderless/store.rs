@@ -248,7 +248,7 @@ impl Store {
 
     /// Drops the values that are [set aside](Self::set_aside). They may reappear after a crash.
     pub fn discard_set_aside(&mut self) {
-        if self.local.is_complete() {
+        if self.local.is_set_aside_final() {
             let ids: Vec<_> = self.local.set_aside.range(..).map(item::Item::id).collect();
             for id in ids {
                 self.local.forget(Area::SetAside, id);
@@ -259,9 +259,9 @@ impl Store {
     /// Returns the values that were on this disk after a rollback, but that no peer has. Requests
     /// do not see them, because they may have been deleted. Write any that you need again.
     ///
-    /// The list is empty unless the replica is [complete](Condition::Complete).
+    /// The list is empty unless the replica is [complete](Condition::Complete) or has left.
     pub fn set_aside(&self) -> impl Iterator<Item = (Bytes, Vec<Bytes>)> {
-        let items = self.local.set_aside.range(..).filter(|_| self.local.is_complete());
+        let items = self.local.set_aside.range(..).filter(|_| self.local.is_set_aside_final());
         items.map(|item| (item.shared_key(), Found::of(Some(item)).values))
     }
 
@@ -342,7 +342,7 @@ impl Store {
             uncopied: self.uncopied(),
             keys: table.items - table.tombstones.len(),
             tombstones: table.tombstones.len(),
-            set_aside: if self.local.is_complete() { self.local.set_aside.items } else { 0 },
+            set_aside: if self.local.is_set_aside_final() { self.local.set_aside.items } else { 0 },
             hints: self.peers.iter().map(Peer::unconfirmed_writes).sum(),
             requests: self.requests.len() + self.scans.len(),
             bytes: table.bytes,

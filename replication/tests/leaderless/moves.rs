@@ -294,6 +294,25 @@ fn an_old_copy_from_before_a_move_undoes_no_deletion_and_sets_its_new_writes_asi
 }
 
 #[test]
+fn an_old_copy_of_a_former_member_sets_its_new_writes_aside() {
+    let mut cluster = with_spares(0);
+    cluster.put(1, "k", "red", All).unwrap();
+    let backup = cluster.clone();
+    cluster.move_to(1, placement(":12"));
+    cluster.run(30);
+
+    cluster.restore(3, &backup);
+    cluster.isolate(3);
+    cluster.start(3);
+    cluster.put(3, "z", "new", One).unwrap();
+    cluster.heal();
+    cluster.run(40);
+
+    assert_eq!(cluster.store(3).status().condition, Condition::NoMember);
+    assert!(cluster.store(3).set_aside().map(|(key, _)| key).eq(["z"]));
+}
+
+#[test]
 fn an_old_copy_of_a_node_that_was_alone_waits_for_the_layout_across_restarts() {
     let mut cluster = Cluster::new(1);
     cluster.put(1, "k", "red", All).unwrap();

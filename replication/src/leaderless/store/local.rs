@@ -206,6 +206,11 @@ impl Local {
         self.identity.condition == Condition::Complete
     }
 
+    /// Returns `false` while a rebuild may still find set-aside values at a peer.
+    pub(super) const fn is_set_aside_final(&self) -> bool {
+        matches!(self.identity.condition, Condition::Complete | Condition::NoMember)
+    }
+
     pub(super) const fn is_quarantined(&self) -> bool {
         self.identity.evidence.witness.is_some()
     }

@@ -152,7 +152,7 @@ impl Store {
         if identity.has_missed_move(layout) {
             writers = identity.unchecked_writers();
         }
-        if writers.is_empty() || !layout.is_member(identity.id) {
+        if writers.is_empty() {
             return;
         }
 

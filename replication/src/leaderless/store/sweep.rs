@@ -37,6 +37,8 @@ pub(super) struct Sweep {
 /// The `Check` of a remover. Its `answer` waits until all peers have confirmed a flush.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Check {
+    /// The number of the remover's step.
+    number: u64,
     flush_number: u64,
     flushed: PeerSet,
     answer: Body,
@@ -147,12 +149,20 @@ impl Store {
         mut tombstones: Vec<ItemId>,
     ) -> Result<(), Invalid> {
         self.require_remover(peer_index)?;
+
+        // The check of an abandoned sweep may have waited for the remover's disk. It must not
+        // displace its successor, whose answer the remover awaits.
+        let open = self.peers[peer_index].session.check.as_ref();
+        if open.is_some_and(|check| check.number > number) {
+            return Ok(());
+        }
+
         self.raise_epoch();
         tombstones.retain(|id| self.local.table.find(*id).is_none());
 
         let flush_number = self.sweep.next_number();
         let answer = Body::Checked { number, lacking: tombstones };
-        let check = Check { flush_number, flushed: PeerSet::default(), answer };
+        let check = Check { number, flush_number, flushed: PeerSet::default(), answer };
         self.peers[peer_index].session.check = Some(check);
         for index in 0..self.peers.len() {
             self.send_flush(index, flush_number);

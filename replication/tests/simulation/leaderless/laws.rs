@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_core::{Bytes, Certainty as _, Instant, NodeId, SplitMix64};
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{Condition, Failed, Found, Message, Page, Scan};
+use quorate_replication::leaderless::{Condition, Failed, Found, Layout, Message, Page, Scan};
 use quorate_sim::{Law, Node, Nodes, World};
 
 use super::authority::Authority;
@@ -103,6 +103,12 @@ impl Ledger {
         run.is_early |= !run.has_met_all;
         if run.is_early {
             self.restores.early.insert(operation.tag, node);
+        }
+
+        let finished_move = self.authority.layout.as_ref().map_or(0, Layout::last_finished_move);
+        if self.restores.victims.contains(&node) && run.layout <= finished_move && finished_move > 0
+        {
+            self.restores.stranded.insert(operation.tag, node);
         }
 
         let key = &mut self.keys[operation.key];
@@ -413,6 +419,12 @@ pub(super) fn converged(world: &World<Stores>) -> Result<(), String> {
         }
     }
 
+    let is_set_aside = |tag: &u64| {
+        let Some(Ok(store)) = ledger.restores.stranded.get(tag).copied().map(store) else {
+            return false;
+        };
+        store.set_aside().flat_map(|(_, values)| values).any(|value| tag_of(&value) == *tag)
+    };
     for (index, key) in ledger.keys.iter().enumerate() {
         let replicas = layout.current().replicas(&name(index));
         let first = *replicas.first().unwrap();
@@ -426,7 +438,7 @@ pub(super) fn converged(world: &World<Stores>) -> Result<(), String> {
 
         let values = tags(&found);
         key.check_read(u64::MAX, &key.confirmed, &values, &ledger.restores)?;
-        let mut missing = key.untouched.difference(&values);
+        let mut missing = key.untouched.difference(&values).filter(|tag| !is_set_aside(tag));
         if let Some(tag) = missing.find(|tag| ledger.restores.must_survive(**tag)) {
             return Err(format!("k{index} lacks {tag}, of which a copy has survived"));
         }
@@ -435,11 +447,12 @@ pub(super) fn converged(world: &World<Stores>) -> Result<(), String> {
 }
 
 fn tags(found: &Found) -> BTreeSet<u64> {
-    let tag = |value: &Bytes| {
-        let digits = value.iter().take_while(|byte| byte.is_ascii_digit());
-        digits.fold(0, |tag, digit| tag * 10 + u64::from(digit - b'0'))
-    };
-    found.values.iter().map(tag).collect()
+    found.values.iter().map(tag_of).collect()
+}
+
+fn tag_of(value: &Bytes) -> u64 {
+    let digits = value.iter().take_while(|byte| byte.is_ascii_digit());
+    digits.fold(0, |tag, digit| tag * 10 + u64::from(digit - b'0'))
 }
 
 fn any<'a, T>(list: &'a [T], random: &mut SplitMix64) -> Option<&'a T> {

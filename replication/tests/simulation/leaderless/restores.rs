@@ -14,6 +14,9 @@ pub(super) struct Restores {
     /// The values of runs that have written before they had met all peers, with their nodes. An old
     /// copy cannot tell them from writes since its restore, so it keeps them.
     pub(super) early: BTreeMap<u64, NodeId>,
+    /// The values that an old copy has taken under a layout from before a finished move, with their
+    /// nodes. Such a value survives if it is served, or set aside at that node.
+    pub(super) stranded: BTreeMap<u64, NodeId>,
     acknowledged: BTreeMap<u64, Acknowledged>,
     /// The last request that had begun at each restore.
     steps: Vec<u64>,
