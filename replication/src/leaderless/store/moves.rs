@@ -19,7 +19,7 @@ use crate::leaderless::{Layout, Message};
 
 impl Store {
     /// Adopts and persists `layout`, unless the store has this version or a later one. Pass only
-    /// layouts that their authority has committed. The stores spread them to each other. The first
+    /// layouts that their authority has committed. Members spread them to each other. The first
     /// layout for an empty log must be the newest one, or a node that was once alone serves again.
     ///
     /// The replica drops the keys that it no longer holds. Open requests continue after a new

@@ -40,8 +40,10 @@ impl Authority {
             self.seen.insert("move finished");
         }
 
-        // The only store with the newest layout may have crashed before it was durable.
-        let is_reminder_due = SplitMix64::new(now.as_nanos()).below(30) == 0;
+        // The only store with the newest layout may have crashed before it was durable, or be no
+        // member. Idle stores seldom get here, so after the faults nothing is left to chance.
+        let is_reminder_due =
+            now.as_nanos() > QUIET_NANOS || SplitMix64::new(now.as_nanos()).below(30) == 0;
         if is_finished || is_reminder_due {
             store.set_layout(now, layout.clone());
         }
@@ -73,3 +75,6 @@ fn subset(nodes: &BTreeSet<NodeId>, count: u64, random: &mut SplitMix64) -> BTre
 
 pub(super) const FOUNDERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const NODES: u64 = 5;
+
+/// A store that has run for this long has outlived the faults.
+const QUIET_NANOS: u64 = 40_000_000_000;
