@@ -279,12 +279,7 @@ fn an_old_copy_from_before_a_move_undoes_no_deletion_and_sets_its_new_writes_asi
     }
     cluster.run(30);
 
-    cluster.restore(3, &backup);
-    cluster.isolate(3);
-    cluster.start(3);
-    cluster.put(3, "z", "new", One).unwrap();
-    cluster.heal();
-    cluster.run(40);
+    write_to_old_copy(&mut cluster, &backup);
 
     let values = ["a", "b", "k", "l"].map(|key| text(&cluster.get(3, key, All).unwrap()));
     assert_eq!(values, ["", "red", "", "red"]);
@@ -301,12 +296,7 @@ fn an_old_copy_of_a_former_member_sets_its_new_writes_aside() {
     cluster.move_to(1, placement(":12"));
     cluster.run(30);
 
-    cluster.restore(3, &backup);
-    cluster.isolate(3);
-    cluster.start(3);
-    cluster.put(3, "z", "new", One).unwrap();
-    cluster.heal();
-    cluster.run(40);
+    write_to_old_copy(&mut cluster, &backup);
 
     assert_eq!(cluster.store(3).status().condition, Condition::NoMember);
     assert!(cluster.store(3).set_aside().map(|(key, _)| key).eq(["z"]));
@@ -375,6 +365,16 @@ fn a_log_with_a_layout_is_refused_under_other_founders() {
         started.err(),
         Some(ConfigError::OtherOwner { id: NodeId(1), replicas: ids("123") })
     );
+}
+
+/// Restores n3, and lets it write `z` before it reaches any peer.
+fn write_to_old_copy(cluster: &mut Cluster, backup: &Cluster) {
+    cluster.restore(3, backup);
+    cluster.isolate(3);
+    cluster.start(3);
+    cluster.put(3, "z", "new", One).unwrap();
+    cluster.heal();
+    cluster.run(40);
 }
 
 /// Returns three founders, and `count` nodes that wait to join.
