@@ -158,6 +158,31 @@ async fn a_death_cancels_a_decommission_that_would_leave_too_few_nodes() {
 }
 
 #[tokio::test]
+async fn the_death_of_a_replacement_cancels_such_a_decommission_too() {
+    let mut cassandra = Cassandra::start(4, &[]).await;
+    cassandra.set_factor(1, 3).await;
+    for key in 0..4 {
+        cassandra.rows(1, ALL, &insert(key, 0, &"x".repeat(600_000))).await;
+    }
+    cassandra.set_fault(3, "SLOW", CRAWL).await;
+    let leaving = cassandra.tool(1, "decommission 4");
+    cassandra.wait_for_metric(1, "moving", 1).await;
+    cassandra.set_fault(1, "SLOW", CRAWL).await;
+    cassandra.cluster.kill(3);
+    cassandra.wait_for_side(&[1, 2, 4]).await;
+
+    cassandra.join(5, 2, &["--replace", "3"]).unwrap();
+    eventually(async || cassandra.tool(2, "status").await.unwrap().contains("J  5")).await;
+    cassandra.cluster.kill(5);
+    cassandra.set_fault(1, "SLOW", "").await;
+    cassandra.wait_for_side(&[1, 2, 4]).await;
+
+    cassandra.tool(1, "removenode 5").await.unwrap();
+    assert_like(leaving.await.unwrap_err(), "canceled");
+    assert_like(cassandra.tool(1, "status").await.unwrap(), "UN  1 .. UN  2 .. UN  4");
+}
+
+#[tokio::test]
 async fn a_stuck_join_says_what_it_waits_for_and_can_be_canceled() {
     let mut cassandra = Cassandra::start(1, &[]).await;
     cassandra.fill(1, ONE, "ks.t", (0..50).collect()).await;

@@ -54,7 +54,8 @@ pub(crate) struct Removal {
 }
 
 impl Metadata {
-    /// Has no effect for a member at its known address, which may have lost its directory.
+    /// Adds `applicant` as a joining member. Does nothing if it is already a member at this
+    /// address: a member that has lost its directory applies again.
     pub(crate) fn admit(&mut self, applicant: &Applicant) -> Result<()> {
         self.check_identity(applicant)?;
         if self.members.contains_key(&applicant.id) {
@@ -96,9 +97,11 @@ impl Metadata {
         } else {
             // Fewer nodes than a replication factor may remain, since this copy is already lost.
             self.expel(removal)?;
-            if self.require_replicas().is_err() {
-                self.cancel_decommissions()?;
-            }
+        }
+
+        // The removal cannot be refused, since the node is dead. Keep the leaving nodes instead.
+        if self.require_replicas().is_err() {
+            self.cancel_decommissions()?;
         }
         self.plan_move()
     }
@@ -175,7 +178,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// Gives up a dead node, or its replacement that has died too. Returns their tokens.
+    /// Expels a dead node, or forgets a replacement that has died too. Returns the freed slot.
     fn vacate_slot(&mut self, removal: Removal) -> Result<Slot> {
         let slot = self.member(removal.id)?.slot;
         let holder = |phase| {
@@ -183,7 +186,9 @@ impl Metadata {
         };
 
         match (holder(Phase::Joining), holder(Phase::Dead)) {
+            // The usual case: no node is joining in this slot.
             (None, _) => self.expel(removal)?,
+            // An earlier replacement has died while joining.
             (Some(successor), Some(_)) if successor == removal.id => self.forget(successor)?,
             (Some(successor), Some(_)) => {
                 return Err(invalid(format!(
@@ -191,6 +196,7 @@ impl Metadata {
                     removal.id, successor.0
                 )));
             }
+            // The slot belongs to a new node, so there is nothing to replace.
             (Some(joining), None) => {
                 let remedy = "run `cancel`, and start this node without --replace";
                 return Err(invalid(format!("{joining} has not joined yet: {remedy}")));
