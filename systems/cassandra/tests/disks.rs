@@ -211,10 +211,20 @@ async fn a_write_to_an_old_copy_revives_no_other_cell_of_its_row() {
         cassandra.rows(2, ONE, "UPDATE ks.n SET n = n + 1 WHERE k = 1").await;
     }
 
+    // Each run adds a sibling, until the row has no room for another one.
+    let update = "UPDATE ks.a SET v = 'new' WHERE k = 1";
+    for _ in 0..10 {
+        cassandra.run_only(&[2]).await;
+        cassandra.rows(2, ONE, update).await;
+    }
+    cassandra.run_only(&[2]).await;
+    assert_like(cassandra.error(2, ONE, update).await, "start the nodes that are down");
+
     cassandra.restart(1);
     cassandra.wait_for_report(2, "the directory is an old copy").await;
     cassandra.wait_until_whole().await;
     assert_eq!(cassandra.rows(1, ALL, "SELECT v, w FROM ks.a").await, ["new null"]);
+    cassandra.rows(2, ALL, update).await;
     assert_eq!(cassandra.rows(1, ALL, "SELECT n FROM ks.n").await, ["20"]);
 }
 

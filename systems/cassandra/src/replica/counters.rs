@@ -66,6 +66,7 @@ impl Replica {
 
             let part = Part { extent: Extent::Row(row.clone()), cells };
             let change = Change::merging(store, &key, &part)?;
+            change.check_siblings()?;
             check_room(store, change.growth(), max_bytes, true)?;
             change.write(store, now, copies)
         });

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::{Replica, require_complete, run_all};
 use crate::call::{Miss, Outcome};
-use crate::error::{check_limit, invalid};
+use crate::error::{Error, check_limit, invalid};
 use crate::key::PartitionKey;
 use crate::mutation::Update;
 use crate::partition::{Extent, Part, Partition, VALUE_BYTES_MAX};
@@ -33,6 +33,8 @@ pub(super) struct Change {
     key: Bytes,
     own: Found,
     value: Option<Bytes>,
+    /// Whether the row has too many siblings that this node must not merge yet.
+    is_crowded: bool,
 }
 
 impl Replica {
@@ -78,8 +80,13 @@ impl Replica {
     ) -> Outcome<()> {
         let max_bytes = self.max_bytes;
         let setting = self.request(move |store, now| {
-            let change = Change { key: key.clone(), own: store.peek(&key), value: value.clone() };
-            // A batch may consist of deletions, so it gets their higher limit.
+            let change = Change {
+                key: key.clone(),
+                own: store.peek(&key),
+                value: value.clone(),
+                is_crowded: false,
+            };
+            // An entry of the batch log may hold only deletions, so it gets their higher limit.
             check_room(store, change.growth(), max_bytes, false)?;
             change.write(store, now, copies)
         });
@@ -109,11 +116,13 @@ impl Replica {
             }
         }
 
-        // Deleted rows usually wait for the sweep, so that a deletion costs only its own size.
+        // A range deletion writes only a tombstone, and the sweep frees the rows later. Once the
+        // store is half full, free them at once.
         if deletes_range && self.is_half_full().await {
             let replica = Arc::clone(self);
             self.follow_up(async move {
                 let copies = if spread.has_all { Copies::All } else { spread.at_least_quorum };
+                // Read repair: the replicas need the tombstone before its rows are cleared.
                 replica.scan_all(update.key.head(), copies).await?;
                 replica.push_down(&update.key, &update.cells, copies).await
             })
@@ -163,17 +172,22 @@ impl Change {
         Self::replacing(store.peek(&stored), key, stored, edit)
     }
 
-    /// Leaves the values that may stem from a rolled-back disk as siblings, so that the store can
-    /// still take them out. Their cells may have been deleted.
+    /// Merges `part` into the trusted siblings of its key. Siblings that may stem from a
+    /// rolled-back disk stay separate, because a merge could resurrect their deleted cells.
     pub(super) fn merging(store: &Store, key: &PartitionKey, part: &Part) -> Outcome<Self> {
         let stored = locate(store, key, part);
-        let all = store.peek(&stored);
+        let all = store.peek(&stored).values;
+        let trusted = store.peek_trusted(&stored);
 
         // Each restart while a replica is down adds a sibling, and their merge must fit one value.
-        let bytes: usize = all.values.iter().map(Bytes::len).sum();
-        let has_room = all.values.len() < SIBLINGS_MAX / 2 && bytes < 2 * VALUE_BYTES_MAX;
-        let replaced = if has_room { store.peek_trusted(&stored) } else { all };
-        Self::replacing(replaced, key, stored, |cells| cells.merge(part.cells.clone()))
+        let untrusted = all.len().saturating_sub(trusted.values.len());
+        let bytes: usize = all.iter().map(Bytes::len).sum();
+        let is_crowded =
+            untrusted >= UNTRUSTED_SIBLINGS_MAX || (untrusted > 0 && bytes >= 2 * VALUE_BYTES_MAX);
+
+        let change =
+            Self::replacing(trusted, key, stored, |cells| cells.merge(part.cells.clone()))?;
+        Ok(Self { is_crowded, ..change })
     }
 
     fn replacing(
@@ -184,17 +198,18 @@ impl Change {
     ) -> Outcome<Self> {
         let mut cells = key.decode(&own.values)?;
         edit(&mut cells);
-        Ok(Self { key: stored, own, value: key.encode(&cells) })
+        Ok(Self { key: stored, own, value: key.encode(&cells), is_crowded: false })
     }
 
-    /// `Store::put` would also replace values that only other replicas hold, and lose their cells.
+    /// Writes the value in place of the siblings that it was merged from. `Store::put` would also
+    /// replace siblings that only other replicas hold, and lose their cells.
     pub(super) fn write(
         self,
         store: &mut Store,
         now: Instant,
         copies: Copies,
     ) -> Outcome<RequestId> {
-        // A repeated write needs no new version, but still its copies.
+        // An unchanged value needs no new version. A read still ensures that `copies` hold it.
         let request = if self.own.values == self.value.as_slice() {
             store.get(now, self.key, copies)
         } else {
@@ -211,8 +226,18 @@ impl Change {
         value.len().saturating_sub(self.own.values.iter().map(Bytes::len).sum()) as u64
     }
 
+    /// Refuses a new write to a crowded row. Updates that are already chosen skip this check.
+    pub(super) fn check_siblings(&self) -> Outcome<()> {
+        if self.is_crowded {
+            return Err(Error::Overloaded(CROWDED.to_owned()).into());
+        }
+        Ok(())
+    }
+
     /// Returns the growth, unless the row gets too large.
     fn check_row(&self, key: &PartitionKey, part: &Part) -> Outcome<u64> {
+        self.check_siblings()?;
+
         // Concurrent writes can take a row above its limit. Deletions must still work then.
         if part.cells.has_values() {
             let bytes = self.value.as_ref().map_or(0, Bytes::len);
@@ -249,10 +274,12 @@ pub(super) fn check_room(
     has_values: bool,
 ) -> Outcome<()> {
     let bytes = store.status().bytes + growth;
-    if growth == 0 || bytes <= if has_values { max_bytes } else { 2 * max_bytes } {
+    let limit = if has_values { max_bytes } else { 2 * max_bytes };
+    if growth == 0 || bytes <= limit {
         return Ok(());
     }
-    let sizes = format!("{bytes}, and the limit is {max_bytes}");
+
+    let sizes = format!("{bytes}, and the limit is {limit}");
     let remedy = "delete rows, truncate a table, add a node, or raise --max-store-mib";
     Err(invalid(format!("too many bytes in a store: {sizes}; {remedy}")).into())
 }
@@ -261,3 +288,9 @@ pub(super) fn check_room(
 pub(super) const KEY_OVERHEAD_BYTES: usize = 250;
 const SHARED_BYTES_MAX: usize = 1024;
 pub(super) const SIBLINGS_MAX: usize = 16;
+
+/// Leaves room for concurrent writes, and for updates that are already chosen.
+const UNTRUSTED_SIBLINGS_MAX: usize = 12;
+
+const CROWDED: &str = "the versions of this row cannot be merged until all its replicas have \
+                       checked this node's disk: start the nodes that are down, or run `removenode`";
