@@ -158,6 +158,27 @@ async fn a_mistyped_address_is_refused_although_the_new_node_dials() {
 }
 
 #[tokio::test]
+async fn a_listed_node_with_the_directory_of_another_log_changes_no_member() {
+    let mut other = Log::new(None).await;
+    other.add(3, &[0, 1, 2, 3]).await;
+    other.stop(3).await;
+
+    let mut log = Log::new(None).await;
+    copy(&other.site.directory(3), &log.site.directory(3));
+    drop(other);
+    log.stop(0).await;
+    log.start(0, &[0, 1, 2, 3]).await;
+    log.start(3, &[0, 1, 2, 3]).await;
+
+    let outcome = log.nodes[&0].add_member(NodeId(3), log.site.address(3)).await;
+    refused(outcome, "n3");
+    log.stop(3).await;
+    log.stop(0).await;
+    log.start(0, &[0, 1, 2]).await;
+    log.check(&[0, 1, 2]).await;
+}
+
+#[tokio::test]
 async fn an_empty_founder_with_later_peers_begins_no_second_log() {
     let site = Site::new();
     let started = Replica::start_with(node_config(&site, 1, &[1, 2]), |it| tune(it, &[1]));

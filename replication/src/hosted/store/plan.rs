@@ -1,7 +1,8 @@
 //! Decides the next step of a change of members, from the layout and the peers that answer.
 //!
-//! A node joins in two stages. It is first a member without keys, until it has met all others.
-//! Quorums that needed it before then would not survive the death of one member.
+//! A node joins in two stages: first as a member without keys, and then as a replica. It counts
+//! toward quorums only after a handshake with every member. If it were a replica at once, one dead
+//! member would cost the quorums two nodes.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +45,7 @@ impl Goal {
         peers.follow(core);
         let layout = core.layout();
         let mut membership = peers.membership(core);
-        // A removal is final from its first step.
+        // Count leaving nodes as removed, so that `add_member` cannot undo a removal in progress.
         membership.removed.extend(layout.current().nodes() - future_members(layout));
         if let Some(reason) = membership.refusal(&self.change) {
             return Err(RequestError::refused(reason).into());
@@ -60,7 +61,8 @@ impl Goal {
             return Ok(Step::Blocked(obstacle));
         }
 
-        // In a move, one number does not fit both placements.
+        // Probe all members that answer. During a move, the two placements may differ in size, so
+        // ask for a quorum of each instead.
         let answering = (&membership.members - &peers.silent(core)).len();
         let copies = layout.target().map_or(Copies::Number(answering), |_| Copies::Quorum);
         Ok(Step::Propose { version: layout.version(), next, copies })
@@ -128,7 +130,7 @@ impl Goal {
             Change::Remove(node) if self.is_expulsion && !silent.contains(node) => {
                 Some(format!("{node} answers: call `remove_member`, which keeps its writes"))
             }
-            // These two release a stuck move, so they must not wait for it.
+            // Expelling a node or canceling a join can unblock a stuck move, so neither waits.
             Change::Remove(node)
                 if self.is_expulsion || !layout.current().nodes().contains(node) =>
             {

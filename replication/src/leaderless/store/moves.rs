@@ -19,8 +19,10 @@ use crate::leaderless::{Layout, Message};
 
 impl Store {
     /// Adopts and persists `layout`, unless the store has this version or a later one. Pass only
-    /// layouts that their authority has committed. Members spread them to each other. The first
-    /// layout for an empty log must be the newest one, or a node that was once alone serves again.
+    /// layouts that their authority has committed. Members spread them to each other.
+    ///
+    /// On an empty log, pass the newest layout first. Under an old layout in which this node was
+    /// the only member, it would serve requests without its data.
     ///
     /// The replica drops the keys that it no longer holds. Open requests continue after a new
     /// handshake with the peers. A change of replicas visits every key once. While the disk is
@@ -173,7 +175,8 @@ impl Store {
         self.set_aside_stranded(&layout);
         let former_version = self.local.write_layout(layout);
 
-        // Dropped keys take their counters along, and may return with a later move.
+        // Dropping a key forgets its version counters. If a later move brings the key back, the old
+        // writer id could repeat a counter, so take a new id.
         if self.local.table.items < former_items {
             self.derive_writer();
         }
@@ -199,14 +202,15 @@ impl Store {
         self.continue_move();
     }
 
-    /// A store that orders its own layouts hears of each one from a member. Any other sender may
-    /// belong to a second store with the same founders.
+    /// Returns whether to adopt layouts from `sender`. A complete replica of a hosted store trusts
+    /// only members, because another sender may belong to a second store with the same founders.
     fn trusts_layouts_of(&self, sender: NodeId) -> bool {
         let orders_own_layouts = self.local.config.reserved_key.is_some();
         !orders_own_layouts || !self.local.is_complete() || self.local.layout.is_member(sender)
     }
 
-    /// Ends the wait of an emptied founder, if `sender` shows that the store has never changed.
+    /// Starts the rebuild of a founder that has lost its log and waits to join. The caller has
+    /// checked that `sender` has the same layout version, so the store has never changed.
     fn rejoin_founders(&mut self, sender: NodeId) {
         if self.local.is_waiting_founder() && self.local.layout.is_member(sender) {
             self.local.rejoin_founders();

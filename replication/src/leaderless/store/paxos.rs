@@ -47,7 +47,8 @@ impl Store {
         self.update_clock(now);
         let mut register = self.register(&key)?;
 
-        // Never repeat a round, even if the key was deleted. Its used ballot would be valid again.
+        // Deleting the key resets its round. `last_round` keeps this node from repeating a round,
+        // which would make a used ballot valid again.
         let highest = register.promised.round.max(self.last_round);
         let round = highest.checked_add(1).ok_or(Refused::NoRegister)?;
         self.last_round = round;
@@ -103,7 +104,8 @@ impl Store {
         let request = step.reply_to.unwrap_or(reply.request);
         let outcome = match reply.outcome {
             Ok(_) if step.reply_to.is_none() => {
-                // The read takes the place of the write, so backpressure does not apply.
+                // The write has succeeded, so begin the read. It skips backpressure, because the
+                // number of open requests does not grow.
                 let reading = Step { reply_to: Some(request), ..step };
                 match self.open_request(key.clone(), None, Copies::Quorum, Some(reading)) {
                     Ok(_) => return,
