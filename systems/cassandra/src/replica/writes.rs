@@ -293,4 +293,5 @@ pub(super) const SIBLINGS_MAX: usize = 16;
 const UNTRUSTED_SIBLINGS_MAX: usize = 12;
 
 const CROWDED: &str = "the versions of this row cannot be merged until all its replicas have \
-                       checked this node's disk: start the nodes that are down, or run `removenode`";
+                       checked this node's disk: start the nodes that are down, or run \
+                       `removenode`";
