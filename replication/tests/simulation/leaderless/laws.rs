@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use quorate_core::{Bytes, Certainty as _, Instant, NodeId, SplitMix64};
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{Condition, Failed, Found, Layout, Message, Page, Scan};
+use quorate_replication::leaderless::{
+    Condition, Failed, Found, Layout, Message, Page, Scan, Store,
+};
 use quorate_sim::{Law, Node, Nodes, World};
 
 use super::authority::Authority;
@@ -86,6 +88,13 @@ pub(super) struct Begun {
 }
 
 impl Ledger {
+    /// Excuses the messages that `store` has ignored so far, if it knows only the founders.
+    pub(super) fn note_unknown_senders(&mut self, node: NodeId, store: &Store) {
+        if store.layout().version() == 0 && self.authority.layout.is_some() {
+            self.runs.entry(node).or_default().unknown_senders = store.stats().ignored_messages;
+        }
+    }
+
     pub(super) fn begin(&mut self, node: NodeId, operation: Operation, former: &Found) -> Begun {
         let mut reads = Vec::new();
         if operation.verb == Verb::Scan {
@@ -347,10 +356,8 @@ impl Law<Stores> for SharedLedger {
         let stats = store.stats();
         let ledger = &mut *self.lock();
         let status = store.status();
+        ledger.note_unknown_senders(node.id, store);
         let run = ledger.runs.entry(node.id).or_default();
-        if status.layout == 0 && ledger.authority.layout.is_some() {
-            run.unknown_senders = stats.ignored_messages;
-        }
         if stats.ignored_messages > run.unknown_senders || stats.reused_versions > 0 {
             return Err(format!("correct peers cause {stats:?}"));
         }

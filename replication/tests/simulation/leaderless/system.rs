@@ -160,6 +160,8 @@ impl System for Stores {
         let store = &mut node.core.store;
         if let Some((from, message)) = ledger.old_message(node.id, &mut random) {
             store.handle_message(now, from, message);
+            // The next step may give the store its first layout, before the law sees this count.
+            ledger.note_unknown_senders(node.id, store);
         }
         if self.scenario == Scenario::Moves {
             // A redirected operation must not repeat its change at every node.
