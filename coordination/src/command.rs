@@ -90,6 +90,13 @@ pub enum Done {
     Deleted(usize),
     /// The lease after the operation, or `None` if it has ended.
     Lease(Option<LeaseId>),
+    /// The outcome of a [nested](Txn::nest) transaction.
+    Nested {
+        /// Whether its conditions were true.
+        succeeded: bool,
+        /// The result of each of its operations that has run, in order.
+        results: Vec<Self>,
+    },
 }
 
 /// A key with its value.

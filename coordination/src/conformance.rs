@@ -41,11 +41,12 @@ fn the_queries_of_a_store_keep_their_bytes() {
 
 #[test]
 fn refusals_for_limits_keep_their_bytes() {
-    let of_store: [&[u8]; 4] = [
+    let of_store: [&[u8]; 5] = [
         b"\x81\xa8TooLarge\x81\xa3max\x02",
         b"\x81\xa7NoSpace\x81\xa9max_bytes\x02",
         b"\x81\xadTooManyRanges\x82\xa6ranges\x03\xa3max\x02",
         b"\x81\xadNoRoomForNote\x82\xa9max_notes\x02\xa9max_bytes\x03",
+        b"\x81\xadTooManyNested\x81\xa3max\x02",
     ];
     for stored in of_store {
         check::<Refused>(stored);

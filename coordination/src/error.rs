@@ -35,7 +35,7 @@ pub enum Refused {
     /// A key, or the name of a lock, has no bytes.
     #[error("a key needs at least one byte")]
     EmptyKey,
-    /// A branch of a transaction puts this key twice, or both puts and deletes it.
+    /// A transaction could put this key twice, or both put and delete it.
     #[error("a transaction writes the key \"{}\" twice: keep one write", .0.escape_ascii())]
     Twice(Bytes),
     /// The keys and values that a transaction reads are too long.
@@ -68,10 +68,11 @@ pub enum Refused {
         /// The limit.
         max_bytes: u64,
     },
-    /// A branch of a transaction reads or deletes too many ranges. Single keys do not count.
+    /// A transaction compares too many ranges, or reads and deletes too many. Single keys do not
+    /// count.
     #[error("a transaction has {ranges} ranges, {max} are allowed: split it")]
     TooManyRanges {
-        /// The number of ranges in the branch.
+        /// The number of ranges.
         ranges: usize,
         /// The limit.
         max: usize,
@@ -86,6 +87,12 @@ pub enum Refused {
         max_notes: usize,
         /// The limit of a name and its value.
         max_bytes: usize,
+    },
+    /// A transaction contains too many nested ones.
+    #[error("a transaction contains over {max} others: split it")]
+    TooManyNested {
+        /// The limit for all levels together.
+        max: usize,
     },
 }
 

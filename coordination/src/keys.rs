@@ -20,9 +20,9 @@ use crate::Refused;
 /// ```
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Keys {
-    first: Bytes,
+    pub(crate) first: Bytes,
     /// The first key after the range, or `None` if the range has no end.
-    end: Option<Bytes>,
+    pub(crate) end: Option<Bytes>,
 }
 
 impl Keys {

@@ -18,6 +18,7 @@
 mod candidate;
 mod client;
 mod command;
+mod compare;
 #[cfg(test)]
 mod conformance;
 mod consistent_core;
@@ -45,6 +46,7 @@ pub use bytes::Bytes;
 pub use candidate::Candidate;
 pub use client::Client;
 pub use command::{Applied, Command, Done, KeyValue, KeyValueRef, LeaseId};
+pub use compare::Compare;
 pub use consistent_core::ConsistentCore;
 pub use error::{Failed, Refused};
 pub use expiry::Expiry;
@@ -58,7 +60,7 @@ pub use quorate::{
 pub use quorate_clocks::{Generation, Revision};
 pub use quorate_core::ParseIdError;
 pub use store::{Store, restore_with_leases};
-pub use txn::{Compare, Txn};
+pub use txn::Txn;
 pub use watch::{Change, Changes, Watch};
 pub use watches::{Notice, WatchId, Watches};
 pub use work_queue::{

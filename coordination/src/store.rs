@@ -1,9 +1,11 @@
 //! The state machine that every member replicates: a key-value store with a history, plus leases.
 //!
-//! This file has the reads, and dispatches the commands. `write` runs the operations of a
-//! transaction, `history` stores the versions of each key, `changes` serves watches, and `leases`
-//! ties keys to leases. Locks need no state of their own: each holder or waiter is a leased key.
+//! This file has the reads, and dispatches the commands. `branches` chooses the operations of a
+//! transaction, and `write` runs them. `history` stores the versions of each key, `changes` serves
+//! watches, and `leases` ties keys to leases. Locks need no state of their own: each holder or
+//! waiter is a leased key.
 
+mod branches;
 mod chain;
 mod changes;
 mod deque;
@@ -30,8 +32,7 @@ pub(crate) use self::restore::micros_of;
 pub use self::restore::restore_with_leases;
 use self::stored::Stored;
 use crate::{
-    Applied, Command, Compare, Done, Due, KeyValue, KeyValueRef, Keys, LeaseId, Leases, Limits,
-    Refused, Txn,
+    Applied, Command, Done, Due, KeyValue, KeyValueRef, Keys, LeaseId, Leases, Limits, Refused,
 };
 
 /// The replicated state of each member. [`Node::read`](quorate::Node::read) and the other reads of
@@ -138,12 +139,6 @@ impl Store {
         if keys.is_one() { max.min(1) } else { self.keys.scan_length(keys, max) }
     }
 
-    /// Returns whether all `conditions` are true at the newest revision.
-    #[must_use]
-    pub fn are_true(&self, conditions: &[Compare]) -> bool {
-        conditions.iter().all(|condition| condition.holds(|key| self.get(key)))
-    }
-
     /// Returns the newest revision.
     #[must_use]
     pub const fn revision(&self) -> Revision {
@@ -174,25 +169,6 @@ impl Store {
     #[must_use]
     pub const fn trimmed(&self) -> Option<Revision> {
         self.trimmed
-    }
-
-    /// Runs the first branch of `txn` whose conditions all hold. The branches form an if-else
-    /// chain, and the transaction counts as `succeeded` only if the very first one ran.
-    fn apply_txn(&mut self, txn: Txn) -> Result<Applied, Refused> {
-        let mut branches = txn.into_branches();
-        // Validate every branch, including those that will not run.
-        for branch in &branches {
-            branch.check()?;
-        }
-
-        let taken = branches.iter().position(|branch| self.are_true(&branch.when));
-        let operations = match taken {
-            Some(position) => branches.swap_remove(position).then,
-            None => Vec::new(),
-        };
-
-        let results = self.write(operations)?;
-        Ok(Applied { succeeded: taken == Some(0), revision: self.revision(), results })
     }
 
     /// Like `compact`, but also accepts a revision that the store has already dropped to stay

@@ -1,16 +1,16 @@
 //! Transactions: conditions, and the operations that run if they are true. They are stored, so the
 //! names of all fields and variants never change.
 
+mod check;
+
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
-use std::ops::Not;
 
 use bytes::Bytes;
 use quorate_clocks::Revision;
 use serde::{Deserialize, Serialize};
 
 use crate::keys::copy;
-use crate::{KeyValue, Keys, LeaseId, Lock, Refused};
+use crate::{Compare, Keys, LeaseId, Lock};
 
 /// Operations that run together, in one revision, if all conditions are true.
 ///
@@ -43,29 +43,6 @@ pub struct Txn {
     otherwise: Vec<Branch>,
 }
 
-/// A condition on one key. For a missing key, the version, both revisions and the lease are 0.
-///
-/// Each constructor says how the key must compare with a given value. `!` gives the other cases:
-/// `!Compare::version("k", Equal, 0)` is "not equal", and so true if `k` exists.
-#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub struct Compare {
-    key: Bytes,
-    with: Operand,
-    accepts: Accepts,
-}
-
-/// The results of a comparison for which a condition is true.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
-#[serde(from = "StoredAccepts", into = "StoredAccepts")]
-struct Accepts {
-    less: bool,
-    equal: bool,
-    greater: bool,
-}
-
-/// The stored form of [`Accepts`]: its fields in order, without names.
-type StoredAccepts = (bool, bool, bool);
-
 /// Operations that run if all conditions in `when` are true.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Branch {
@@ -96,17 +73,7 @@ pub(crate) enum Operation {
         key: Bytes,
         lease: Option<LeaseId>,
     },
-}
-
-/// The field of a key that a condition compares, and the value that it is compared with.
-#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-enum Operand {
-    Version(u64),
-    Created(Revision),
-    Modified(Revision),
-    Value(Bytes),
-    Lease(Option<LeaseId>),
-    SignedLease(i64),
+    Nested(Box<Txn>),
 }
 
 impl Txn {
@@ -127,7 +94,7 @@ impl Txn {
         Self::new().when(created).when(leased)
     }
 
-    /// Adds a condition.
+    /// Adds a condition. Up to 128 conditions of all branches together may be on ranges.
     pub fn when(mut self, condition: Compare) -> Self {
         self.first.when.push(condition);
         self
@@ -160,7 +127,7 @@ impl Txn {
     }
 
     /// Adds a write that keeps the lease of the key. Like the next two, it refuses the transaction
-    /// as [`Refused::NoKey`] if the key does not exist.
+    /// as [`NoKey`](crate::Refused::NoKey) if the key does not exist.
     #[doc(alias = "ignore_lease")]
     pub fn set_value(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         self.then(Operation::SetValue { key: copy(key), value: Some(copy(value)) })
@@ -182,6 +149,37 @@ impl Txn {
         self.then(Operation::Delete(keys.into()))
     }
 
+    /// Adds `inner` as one operation, whose result is a [`Done::Nested`](crate::Done::Nested). A
+    /// false condition of `inner` skips only its own operations. Like all conditions, it sees the
+    /// store before the outermost transaction.
+    ///
+    /// A transaction may contain 128 others, at all levels together. Operations that can run
+    /// together must not write the same key, whatever their conditions.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::cmp::Ordering::Equal;
+    ///
+    /// use quorate_coordination::quorate::StateMachine as _;
+    /// use quorate_coordination::{Command, Compare, Store, Txn};
+    ///
+    /// let mut store = Store::default();
+    /// store.apply(Command::Txn(Txn::new().put("color", "red")))?;
+    ///
+    /// // Fill in the settings that are missing, in one revision.
+    /// let default = |key, value| Txn::new().when(Compare::version(key, Equal, 0)).put(key, value);
+    /// let defaults = Txn::new().nest(default("color", "blue")).nest(default("size", "9"));
+    /// store.apply(Command::Txn(defaults))?;
+    ///
+    /// assert_eq!(store.get(b"color").unwrap().value, "red");
+    /// assert_eq!(store.get(b"size").unwrap().value, "9");
+    /// # Ok::<(), quorate_coordination::Refused>(())
+    /// ```
+    pub fn nest(self, inner: Self) -> Self {
+        self.then(Operation::Nested(Box::new(inner)))
+    }
+
     /// Runs `other` instead, with its own conditions, if a condition of this transaction is false.
     /// The transaction has then not [`succeeded`](crate::Applied::succeeded).
     pub fn otherwise(mut self, other: Self) -> Self {
@@ -196,7 +194,11 @@ impl Txn {
 
     /// Returns whether a branch has a part that version 0.1.0 does not know.
     pub(crate) fn needs_version_2(&self) -> bool {
-        self.first.needs_version_2() || self.otherwise.iter().any(Branch::needs_version_2)
+        self.branches().any(Branch::needs_version_2)
+    }
+
+    fn branches(&self) -> impl Iterator<Item = &Branch> {
+        std::iter::once(&self.first).chain(&self.otherwise)
     }
 
     fn then(mut self, operation: Operation) -> Self {
@@ -205,104 +207,14 @@ impl Txn {
     }
 }
 
-impl Compare {
-    /// Compares the number of writes since the key was created.
-    pub fn version(key: impl AsRef<[u8]>, is: Ordering, version: u64) -> Self {
-        Self::new(key, is, Operand::Version(version))
-    }
-
-    /// Compares the revision that has created the key.
-    pub fn created(key: impl AsRef<[u8]>, is: Ordering, revision: Revision) -> Self {
-        Self::new(key, is, Operand::Created(revision))
-    }
-
-    /// Compares the revision of the last write of the key.
-    pub fn modified(key: impl AsRef<[u8]>, is: Ordering, revision: Revision) -> Self {
-        Self::new(key, is, Operand::Modified(revision))
-    }
-
-    /// Compares the value. For a missing key, the condition is false, also after `!`.
-    pub fn value(key: impl AsRef<[u8]>, is: Ordering, value: impl AsRef<[u8]>) -> Self {
-        Self::new(key, is, Operand::Value(copy(value)))
-    }
-
-    /// Compares the lease of the key.
-    pub fn lease(key: impl AsRef<[u8]>, is: Ordering, lease: Option<LeaseId>) -> Self {
-        Self::new(key, is, Operand::Lease(lease))
-    }
-
-    /// Like [`lease`](Self::lease), with the ids ordered as signed numbers, as etcd has them.
-    pub fn signed_lease(key: impl AsRef<[u8]>, is: Ordering, id: i64) -> Self {
-        Self::new(key, is, Operand::SignedLease(id))
-    }
-
-    fn new(key: impl AsRef<[u8]>, is: Ordering, with: Operand) -> Self {
-        let accepts = Accepts { less: is.is_lt(), equal: is.is_eq(), greater: is.is_gt() };
-        Self { key: copy(key), with, accepts }
-    }
-
-    /// Returns whether the condition is true. `get` returns the entry of a key.
-    pub(crate) fn holds(&self, get: impl FnOnce(&[u8]) -> Option<KeyValue>) -> bool {
-        let entry = get(&self.key);
-        let entry = entry.as_ref();
-        // For a missing key, all numbers are 0.
-        let ordering = match &self.with {
-            Operand::Version(version) => entry.map_or(0, |entry| entry.version).cmp(version),
-            Operand::Created(revision) => {
-                entry.map_or(0, |entry| entry.create_revision.0).cmp(&revision.0)
-            }
-            Operand::Modified(revision) => {
-                entry.map_or(0, |entry| entry.mod_revision.0).cmp(&revision.0)
-            }
-            Operand::Lease(lease) => {
-                let found = entry.and_then(|entry| entry.lease);
-                lease_number(found).cmp(&lease_number(*lease))
-            }
-            Operand::SignedLease(id) => {
-                lease_number(entry.and_then(|entry| entry.lease)).cast_signed().cmp(id)
-            }
-            Operand::Value(value) => match entry {
-                Some(entry) => entry.value.cmp(value),
-                // A missing key has no value to compare.
-                None => return false,
-            },
-        };
-        match ordering {
-            Ordering::Less => self.accepts.less,
-            Ordering::Equal => self.accepts.equal,
-            Ordering::Greater => self.accepts.greater,
-        }
-    }
-}
-
-impl Not for Compare {
-    type Output = Self;
-
-    fn not(self) -> Self {
-        let Accepts { less, equal, greater } = self.accepts;
-        Self { accepts: Accepts { less: !less, equal: !equal, greater: !greater }, ..self }
-    }
-}
-
-impl From<StoredAccepts> for Accepts {
-    fn from(stored: StoredAccepts) -> Self {
-        let (less, equal, greater) = stored;
-        Self { less, equal, greater }
-    }
-}
-
-impl From<Accepts> for StoredAccepts {
-    fn from(accepts: Accepts) -> Self {
-        (accepts.less, accepts.equal, accepts.greater)
-    }
-}
-
 impl Operation {
     /// Returns whether the operation reads or deletes a range, and not a single key.
     pub(crate) fn is_range(&self) -> bool {
         match self {
             Self::Get(keys) | Self::GetAt { keys, .. } | Self::Delete(keys) => !keys.is_one(),
-            Self::Put { .. } | Self::SetValue { .. } | Self::SetLease { .. } => false,
+            Self::Put { .. } | Self::SetValue { .. } | Self::SetLease { .. } | Self::Nested(_) => {
+                false
+            }
         }
     }
 
@@ -310,56 +222,20 @@ impl Operation {
     pub(crate) const fn lease(&self) -> Option<LeaseId> {
         match self {
             Self::Put { lease, .. } | Self::SetLease { lease, .. } => *lease,
-            Self::Get(_) | Self::GetAt { .. } | Self::Delete(_) | Self::SetValue { .. } => None,
+            Self::Get(_)
+            | Self::GetAt { .. }
+            | Self::Delete(_)
+            | Self::SetValue { .. }
+            | Self::Nested(_) => None,
         }
     }
 }
 
 impl Branch {
-    /// Refuses empty keys, and keys that are written twice. Deletions may overlap.
-    pub(crate) fn check(&self) -> Result<(), Refused> {
-        if self.when.iter().any(|condition| condition.key.is_empty()) {
-            return Err(Refused::EmptyKey);
-        }
-        let mut written = BTreeSet::new();
-        for operation in &self.then {
-            match operation {
-                Operation::Get(keys) | Operation::GetAt { keys, .. } | Operation::Delete(keys) => {
-                    keys.check()?;
-                }
-                Operation::Put { key, .. }
-                | Operation::SetValue { key, .. }
-                | Operation::SetLease { key, .. } => {
-                    if key.is_empty() {
-                        return Err(Refused::EmptyKey);
-                    }
-                    let is_new = written.insert(&key[..]);
-                    if !is_new {
-                        return Err(Refused::Twice(key.clone()));
-                    }
-                }
-            }
-        }
-        // A key that is both put and deleted counts as written twice, in either order.
-        for operation in &self.then {
-            if let Operation::Delete(keys) = operation
-                && let Some(key) = written.range::<[u8], _>(keys.bounds()).next()
-            {
-                return Err(Refused::Twice(copy(key)));
-            }
-        }
-        Ok(())
-    }
-
     fn needs_version_2(&self) -> bool {
         let is_old = |it: &Operation| {
             matches!(it, Operation::Get(_) | Operation::Put { .. } | Operation::Delete(_))
         };
-        self.when.iter().any(|it| matches!(it.with, Operand::SignedLease(_)))
-            || !self.then.iter().all(is_old)
+        self.when.iter().any(Compare::needs_version_2) || !self.then.iter().all(is_old)
     }
-}
-
-fn lease_number(lease: Option<LeaseId>) -> u64 {
-    lease.map_or(0, |id| id.0)
 }

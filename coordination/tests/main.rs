@@ -9,6 +9,7 @@ mod conformance;
 mod costs;
 mod history;
 mod leases;
+mod nested;
 mod outages;
 mod own_leases;
 mod picture;

@@ -11,7 +11,8 @@ use libfuzzer_sys::fuzz_target;
 use quorate_coordination::{Command, Compare, Keys, LeaseId, Revision, Store, Txn};
 
 fuzz_target!(|input: &[u8]| {
-    let mut input = Input(input.iter());
+    // Nested transactions recurse once for each few bytes.
+    let mut input = Input(input[..input.len().min(1024)].iter());
     let commands = std::iter::from_fn(|| input.command()).take(24);
     quorate_coordination::quorate::assert_deterministic::<Store>(commands);
 });
@@ -45,13 +46,15 @@ impl Input<'_> {
     fn txn(&mut self) -> Option<Txn> {
         (0..self.pick(&[0, 1, 2, 5])?).try_fold(Txn::new(), |txn, _| {
             let is = self.pick(&[Ordering::Less, Ordering::Equal, Ordering::Greater])?;
-            Some(match self.0.next()? % 8 {
+            Some(match self.0.next()? % 10 {
                 0 => txn.get(self.keys()?),
                 1 => txn.delete(self.keys()?),
                 2 | 3 => txn.put(self.key()?, self.key()?),
                 4 | 5 => txn.put_leased(self.key()?, "", LeaseId(self.number()?)),
                 6 => txn.when(Compare::created(self.key()?, is, Revision(self.number()?))),
-                _ => txn.when(!Compare::value(self.key()?, is, self.key()?)),
+                7 => txn.when(!Compare::value(self.keys()?, is, self.key()?)),
+                8 => txn.when(Compare::version(self.keys()?, is, self.number()?)),
+                _ => txn.nest(self.txn()?.otherwise(self.txn()?)),
             })
         })
     }
