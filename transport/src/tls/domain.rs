@@ -36,7 +36,7 @@ impl Domain {
 
 /// Checks that `required` is among the `names` of a certificate. The error is the reason, in ASCII.
 pub(crate) fn check_name(names: &[String], required: &str) -> Result<(), String> {
-    if names.iter().any(|name| name == required) {
+    if names.iter().any(|name| name == required || name == ANY_NAME) {
         return Ok(());
     }
     let found = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
@@ -45,3 +45,7 @@ pub(crate) fn check_name(names: &[String], required: &str) -> Result<(), String>
          (wildcards and the common name do not count)"
     ))
 }
+
+/// Stands for all names. Only `TlsConfig::identities` grants it, because the names that are read
+/// from a certificate never contain a wildcard.
+pub(super) const ANY_NAME: &str = "*";

@@ -13,7 +13,7 @@ use thiserror::Error;
 use super::error::{explain_own, is_foreign};
 use super::identities::Identities;
 use super::revocations::Revocations;
-use super::{Tls, TlsError, TlsStage, pem};
+use super::{Tls, TlsError, TlsStage, check_name, pem};
 
 /// The files for mutual TLS. Make it with [`TlsConfig::new`], and change single fields.
 ///
@@ -64,6 +64,10 @@ pub struct TlsConfig {
     /// **With any entry, only mapped names give rights**, because a shared authority may issue
     /// `admin.DOMAIN` to others. To move a running cluster between both kinds of certificates, map
     /// both meanwhile: also `n3.DOMAIN` to `n3`, and so on.
+    ///
+    /// The entry `"*" = "all"` lets **every certificate of the authorities act as any node and as
+    /// an administrator**. Use it only with an authority that serves this cluster alone. Nodes can
+    /// then join without a change of the settings.
     pub identities: BTreeMap<String, String>,
     /// A file of certificate revocation lists, in PEM or DER, of at most 4 MiB. A peer with a
     /// revoked certificate in its chain is refused, and its connections end. Default: none.
@@ -276,7 +280,7 @@ impl Texts {
                 CertificatesError::Invalid { key, reason: error.to_string() }
             })?;
         let names = tls.names();
-        if let Some(missing) = needed_names.iter().find(|name| !names.contains(name)) {
+        if let Some(missing) = needed_names.iter().find(|name| check_name(&names, name).is_err()) {
             let mut reason =
                 format!("it lacks the DNS name {missing}, and has [{}]", names.join(", "));
             if !config.identities.is_empty() {

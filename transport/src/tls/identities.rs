@@ -16,6 +16,7 @@ use futures_rustls::rustls::server::ParsedCertificate;
 use futures_rustls::rustls::{self, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
 use super::certificate::{alternative_names, exact_names};
+use super::domain::ANY_NAME;
 use super::files::TlsConfig;
 
 #[derive(Debug)]
@@ -23,6 +24,8 @@ pub(super) struct Identities {
     /// The domain, after a dot.
     suffix: String,
     labels: BTreeMap<Name, Vec<String>>,
+    /// Whether every certificate has all rights.
+    trusts_all: bool,
 }
 
 /// The kinds stay apart, so that a URI with the text of a host is not that host.
@@ -44,7 +47,12 @@ impl Identities {
     /// Returns `None` if nothing is mapped. The error is the reason.
     pub(super) fn parse(config: &TlsConfig) -> Result<Option<Self>, String> {
         let mut labels = BTreeMap::new();
+        let mut trusts_all = false;
         for (text, label) in &config.identities {
+            if text == ANY_NAME && label == "all" {
+                trusts_all = true;
+                continue;
+            }
             let name = Name::parse(text).ok_or_else(|| {
                 format!("`{text}` is no exact DNS name, IP address or URI; list each name in full")
             })?;
@@ -57,11 +65,19 @@ impl Identities {
                 return Err(format!("`{text}` is there in two spellings; remove one"));
             }
         }
-        Ok((!labels.is_empty()).then(|| Self { suffix: config.name_of(""), labels }))
+
+        let suffix = config.name_of("");
+        Ok((!config.identities.is_empty()).then_some(Self { suffix, labels, trusts_all }))
     }
 
     /// Returns the mapped names of a certificate, and its DNS names outside the domain.
     pub(super) fn names(&self, der: &[u8]) -> Vec<String> {
+        if self.trusts_all {
+            // Services compare the names of rights exactly, so spell these out.
+            let suffix = &self.suffix;
+            return vec![format!("node{suffix}"), format!("admin{suffix}"), ANY_NAME.to_owned()];
+        }
+
         let mut hosts = exact_names(der);
         let mut found: Vec<_> = hosts.iter().cloned().map(Name::Dns).collect();
         for name in alternative_names(der).unwrap_or_default() {

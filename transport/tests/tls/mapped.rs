@@ -143,19 +143,45 @@ fn nodes_connect_only_as_their_label() {
     for (names, is_linked) in
         [([ONE, TWO], true), ([ONE, "n2.q.test"], true), ([ONE, ONE], false), ([TWO, TWO], false)]
     {
-        let time = VirtualTime::new();
-        let network = Network::new(&time, 2, 7, &Knobs::calm());
-        let address = |node: u8| ([10, 0, 0, node], 7000).into();
-        let nodes = [1, 2].map(|node: u8| {
-            let peers = [1, 2].map(|node: u8| (NodeId(node.into()), address(node))).into();
-            let mut config = tcp::Config::new(NodeId(node.into()), address(node), peers, 1);
-            config.tls = Some(files.issue(names[usize::from(node) - 1], 1).tls);
-            Tcp::start(network.runtime(config.node), config).unwrap()
-        });
-        time.run(nodes[0].send(NodeId(2), "tea".into()));
-        time.advance(Duration::from_secs(1));
-        assert_eq!(nodes[1].recv().now_or_never().is_some(), is_linked, "{names:?}");
+        assert_eq!(are_linked(&names.map(|name| files.issue(name, 1))), is_linked, "{names:?}");
     }
+}
+
+#[test]
+fn a_star_gives_all_rights_to_the_certificates_of_the_authority_and_to_no_other() {
+    let files = Files::new();
+    let starred = |issuer, name| {
+        let mut config = files.config(issuer, name, 1);
+        config.identities = [("*".into(), "all".into())].into();
+        Certificates::load(config, vec!["n7.q.test".into()]).unwrap()
+    };
+    let own = || starred(&files.authority, "db.corp");
+    assert_eq!(own().warning(), None);
+    assert_eq!(own().tls.names(), ["node.q.test", "admin.q.test", "*"]);
+    assert!(are_linked(&[own(), own()]));
+
+    let foreign = Authority::new();
+    assert!(!are_linked(&[own(), starred(&foreign, "db.corp")]));
+    assert!(!are_linked(&[starred(&foreign, "db.corp"), own()]));
+
+    // The entry is a setting of the verifier. A certificate cannot claim it.
+    assert!(!are_linked(&[starred(&files.authority, "*"), files.issue(TWO, 2)]));
+}
+
+/// Returns whether node 1 reaches node 2.
+fn are_linked(certificates: &[Certificates; 2]) -> bool {
+    let time = VirtualTime::new();
+    let network = Network::new(&time, 2, 7, &Knobs::calm());
+    let address = |node: u8| ([10, 0, 0, node], 7000).into();
+    let nodes = [1, 2].map(|node: u8| {
+        let peers = [1, 2].map(|node: u8| (NodeId(node.into()), address(node))).into();
+        let mut config = tcp::Config::new(NodeId(node.into()), address(node), peers, 1);
+        config.tls = Some(certificates[usize::from(node) - 1].tls.clone());
+        Tcp::start(network.runtime(config.node), config).expect("the address is free")
+    });
+    time.run(nodes[0].send(NodeId(2), "tea".into()));
+    time.advance(Duration::from_secs(1));
+    nodes[1].recv().now_or_never().is_some()
 }
 
 #[test]
@@ -163,6 +189,8 @@ fn an_invalid_entry_is_an_error() {
     let files = Files::new();
     for (name, label) in [
         ("*.corp", "n1"),
+        ("*", "admin"),
+        ("a", "all"),
         ("spiffe://corp/*", "n1"),
         ("", "n1"),
         ("a:70", "n1"),
