@@ -30,11 +30,11 @@ pub(crate) fn run(context: &Context<'_>, report: &mut Report) -> Result<(), Stri
         let servers: &[Server] = match group.control {
             Control::Separate => &[Server::Etcd, Server::Mini],
             Control::OnRequest if context.choice.control => &[Server::Etcd, Server::Mini],
-            Control::OnRequest | Control::Compared => &[Server::Mini],
+            Control::OnRequest | Control::Compared | Control::None => &[Server::Mini],
         };
         for &server in servers {
             report.group(&format!("{server} {}", group.name), |directory, report| {
-                ensure_version(original, "3.5.16", directory)?;
+                ensure_version(original, CONTROL_VERSION, directory)?;
                 (group.run)(Setup { installer, mini_etcd, original, server, directory }, report)
             })?;
         }
@@ -61,6 +61,8 @@ enum Control {
     Separate,
     /// The group is slow, and runs for etcd only with `--control`.
     OnRequest,
+    /// The group passes flags that only a newer etcd has.
+    None,
 }
 
 /// Checks the version of the `etcdctl` in `bin`, because Debian may update its packages.
@@ -123,9 +125,15 @@ const GROUPS: &[Group] = &[
     Group { name: "outages", control: Control::OnRequest, run: outages::check },
     Group { name: "perf", control: Control::OnRequest, run: check_perf },
     Group { name: "kubernetes", control: Control::OnRequest, run: kubernetes::check },
+    Group { name: "kubeadm", control: Control::None, run: kubernetes::kubeadm::check },
     Group { name: "patroni", control: Control::OnRequest, run: check_patroni },
     Group { name: "patroni-outages", control: Control::OnRequest, run: outages::check_patroni },
 ];
+
+const CONTROL_VERSION: &str = "3.5.16";
+
+/// mini-etcd reports a later patch release, because kubeadm insists on it.
+const REPORTED_VERSION: &str = "3.5.24";
 
 /// The time limit of `check perf`, which writes for 60 s.
 const PERF_SECONDS: u64 = 120;

@@ -1,29 +1,44 @@
 //! The command line. A flag that etcd has too has etcd's name.
 
+mod foreign;
+mod placement;
+mod url;
+
+use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::BoolishValueParser;
 use clap::{Parser, value_parser};
+use quorate::TlsConfig;
+use quorate_systems::report;
+
+use self::foreign::CommandLine;
+use self::placement::Placement;
+use crate::member::ETCD_VERSION;
+
+pub(crate) use self::placement::id_for;
+pub(crate) use self::url::Url;
 
 /// A server for the clients of etcd. Without arguments: three members with temporary data.
 #[derive(Debug, Parser)]
-#[command(name = "mini-etcd", version)]
+#[command(name = "mini-etcd", version = version(), after_help = ABOUT_ETCD)]
 #[group(skip)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     #[command(flatten)]
     pub(crate) common: quorate_systems::Arguments,
     /// The name in `etcdctl member list`. Default: n and the id.
-    #[arg(long, requires = "id", value_parser = parse_name)]
+    #[arg(long, conflicts_with = "nodes", value_parser = parse_name)]
     pub(crate) name: Option<String>,
-    /// The URL at which clients reach this member. Default: from --listen.
-    #[arg(long = "advertise-client-urls", value_name = "URL", requires = "id")]
-    #[arg(value_parser = parse_url)]
-    pub(crate) client_url: Option<String>,
+    /// The URLs at which clients reach this member. Default: from its first port for clients.
+    #[arg(long = "advertise-client-urls", value_name = "URL,..", conflicts_with = "nodes")]
+    #[arg(value_parser = parse_urls)]
+    pub(crate) client_urls: Option<String>,
     /// Starts a new cluster from a file of `etcdctl snapshot save`. Pass it to every member, once.
     #[arg(long, value_name = "FILE", conflicts_with = "join")]
     pub(crate) restore: Option<PathBuf>,
     /// After a lost majority: makes this stopped member the origin of a new cluster, and exits.
-    #[arg(long, requires = "id", conflicts_with_all = ["join", "restore"])]
+    #[arg(long, conflicts_with_all = ["join", "restore"])]
     pub(crate) recover: bool,
     /// The certificate of the port for clients, in PEM.
     #[arg(long, value_name = "FILE", requires = "key_file")]
@@ -34,6 +49,23 @@ pub struct Arguments {
     /// Accepts only clients with a certificate of this authority.
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     pub(crate) trusted_ca_file: Option<PathBuf>,
+    /// Insists on --trusted-ca-file.
+    #[arg(long, value_name = "BOOL", value_parser = BoolishValueParser::new())]
+    #[arg(num_args = 0..=1, default_missing_value = "true")]
+    client_cert_auth: Option<bool>,
+    /// The certificate for mutual TLS between the members, in PEM.
+    #[arg(long, value_name = "FILE", requires_all = ["peer_key_file", "peer_trusted_ca_file"])]
+    peer_cert_file: Option<PathBuf>,
+    /// The private key of that certificate, in PEM.
+    #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
+    peer_key_file: Option<PathBuf>,
+    /// Accepts each certificate of this authority as a member.
+    #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
+    peer_trusted_ca_file: Option<PathBuf>,
+    /// Insists on --peer-trusted-ca-file.
+    #[arg(long, value_name = "BOOL", value_parser = BoolishValueParser::new())]
+    #[arg(num_args = 0..=1, default_missing_value = "true")]
+    peer_client_cert_auth: Option<bool>,
     /// Sets the cluster's limit for present keys and values. A new cluster has 1 GiB.
     #[arg(long, value_name = "BYTES", value_parser = value_parser!(u64).range(1..))]
     pub(crate) quota_backend_bytes: Option<u64>,
@@ -46,7 +78,72 @@ pub struct Arguments {
     pub(crate) max_client_requests: u16,
     /// The time after which an idle watch learns the present revision, if it has asked for that.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_interval)]
+    #[arg(alias = "experimental-watch-progress-notify-interval")]
     pub(crate) watch_progress_notify_interval: Duration,
+    #[command(flatten)]
+    pub(crate) placement: Placement,
+    /// The hash of the token with which this member bootstraps.
+    #[arg(skip)]
+    pub(crate) cluster: Option<u64>,
+}
+
+impl Arguments {
+    /// Reads the arguments and the environment of this process. Exits for `--help`, and for
+    /// arguments of a wrong form.
+    pub(crate) fn read() -> Result<Self, String> {
+        let line = CommandLine::read(env::args_os().collect(), env::vars_os())?;
+        let mut arguments = Self::parse_from(line.words);
+        arguments.place_member()?;
+        arguments.check()?;
+        arguments.common.authenticates_peers = arguments.peer_cert_file.is_some();
+
+        for remark in line.remarks {
+            report(remark);
+        }
+        Ok(arguments)
+    }
+
+    /// Returns the TLS settings of the node. As in etcd, the authority alone decides who is a peer.
+    pub(crate) fn peer_tls(&self) -> Option<TlsConfig> {
+        let mut tls = TlsConfig::new(
+            "mini-etcd.internal",
+            self.peer_trusted_ca_file.as_ref()?,
+            self.peer_cert_file.as_ref()?,
+            self.peer_key_file.as_ref()?,
+        );
+        tls.identities.insert("*".to_owned(), "all".to_owned());
+        Some(tls)
+    }
+
+    /// Returns whether the first port for clients admits only those with a certificate.
+    pub(crate) fn authenticates_clients(&self) -> bool {
+        let first_url = self.placement.listen_client_urls.first();
+        self.trusted_ca_file.is_some() && first_url.is_none_or(|url| url.has_tls)
+    }
+
+    fn check(&self) -> Result<(), &'static str> {
+        if self.client_cert_auth == Some(true) && self.trusted_ca_file.is_none() {
+            return Err("--client-cert-auth needs --trusted-ca-file");
+        }
+        if self.peer_client_cert_auth == Some(true) && self.peer_trusted_ca_file.is_none() {
+            return Err("--peer-client-cert-auth needs --peer-trusted-ca-file");
+        }
+        if self.recover && self.common.id.is_none() {
+            return Err("--recover needs the other flags of the surviving member");
+        }
+
+        // etcd would serve every client in the clear, and only warn.
+        let urls = &self.placement.listen_client_urls;
+        if self.cert_file.is_some() && !urls.is_empty() && urls.iter().all(|url| !url.has_tls) {
+            return Err("--cert-file needs an https URL in --listen-client-urls");
+        }
+        Ok(())
+    }
+}
+
+fn version() -> &'static str {
+    let own = env!("CARGO_PKG_VERSION");
+    format!("{own}, a demonstration that serves the API of etcd {ETCD_VERSION}").leak()
 }
 
 fn parse_name(text: &str) -> Result<String, &'static str> {
@@ -56,10 +153,10 @@ fn parse_name(text: &str) -> Result<String, &'static str> {
     Ok(text.to_owned())
 }
 
-fn parse_url(text: &str) -> Result<String, &'static str> {
-    let has_scheme = text.starts_with("http://") || text.starts_with("https://");
-    if !has_scheme || text.contains(',') || text.len() > TEXT_BYTES_MAX {
-        return Err("pass one URL, such as https://db-1.internal:2379");
+fn parse_urls(text: &str) -> Result<String, &'static str> {
+    let has_scheme = |url: &str| url.starts_with("http://") || url.starts_with("https://");
+    if !text.split(',').all(has_scheme) || text.len() > TEXT_BYTES_MAX {
+        return Err("pass URLs of up to 1,000 bytes in all, such as https://db-1.internal:2379");
     }
     Ok(text.to_owned())
 }
@@ -70,5 +167,8 @@ fn parse_interval(text: &str) -> Result<Duration, &'static str> {
     interval.ok_or("pass a time from 100ms to 24h, such as 5s")
 }
 
-/// The name and the URL of a member must fit into a note of the store.
+const ABOUT_ETCD: &str = "A flag of etcd can also be a variable, such as ETCD_DATA_DIR. Flags that \
+                          only tune etcd are accepted, and have no effect.";
+
+/// The name and the URLs of a member must fit into a note of the store.
 const TEXT_BYTES_MAX: usize = 1000;

@@ -37,7 +37,7 @@ pub(crate) fn status_of(error: impl Into<Failed>) -> Status {
             Refused::NoLease(_) => LEASE_NOT_FOUND,
             Refused::LeaseExists(_) => LEASE_EXISTS,
             Refused::NoSpace { .. } => NO_SPACE,
-            Refused::TooManyRanges { .. } => TOO_MANY_OPERATIONS,
+            Refused::TooManyRanges { .. } | Refused::TooManyNested { .. } => TOO_MANY_OPERATIONS,
             Refused::TooLarge { max } => {
                 let text = format!("mini-etcd: a write returns over {max} bytes: split it");
                 return Status::resource_exhausted(text);

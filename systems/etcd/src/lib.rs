@@ -11,5 +11,5 @@ mod services;
 mod start;
 mod wire;
 
-pub use arguments::Arguments;
+use arguments::Arguments;
 pub use start::run;

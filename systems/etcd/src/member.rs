@@ -1,5 +1,6 @@
 //! One member: its `ConsistentCore`, and the rules that all calls share.
 
+mod metrics;
 mod upkeep;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use quorate_systems::run_blocking;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
+use self::metrics::Metrics;
 use crate::errors::{NO_LEADER, Result, STOPPED, TIMED_OUT, TOO_MANY_REQUESTS, status_of};
 use crate::proto::{Acknowledgement, ResponseHeader, signed};
 use crate::services::alarms;
@@ -25,6 +27,7 @@ pub(crate) struct Member {
     pub(crate) settings: Settings,
     pub(crate) renewals: Renewals,
     pub(crate) page_counts: PageCounts,
+    pub(crate) metrics: Metrics,
     /// Limits the long reads and encodings, each of which takes a thread and much memory.
     threads: Arc<Semaphore>,
     /// Limits the snapshots for clients, each of which holds the encoded store.
@@ -39,7 +42,9 @@ pub(crate) struct Member {
 
 pub(crate) struct Settings {
     pub(crate) name: String,
-    pub(crate) client_url: String,
+    /// Separated by commas.
+    pub(crate) client_urls: String,
+    pub(crate) has_peer_tls: bool,
     pub(crate) quota_bytes: Option<u64>,
     pub(crate) history_bytes: Option<u64>,
     pub(crate) max_client_requests: usize,
@@ -51,6 +56,7 @@ pub(crate) struct Settings {
 pub(crate) struct Facts {
     pub(crate) revision: Revision,
     pub(crate) bytes: u64,
+    pub(crate) quota_bytes: u64,
     pub(crate) leases: usize,
     pub(crate) has_alarm: bool,
 }
@@ -82,6 +88,7 @@ impl Member {
             core,
             settings,
             page_counts: PageCounts::default(),
+            metrics: Metrics::default(),
             threads: Arc::new(Semaphore::new(4)),
             snapshots: Arc::new(Semaphore::new(2)),
             cut_off: Arc::default(),
@@ -100,10 +107,17 @@ impl Member {
     /// Writes a command of a client, once. After a timeout it may have been applied, so only the
     /// client may decide to repeat it.
     pub(crate) async fn write(&self, command: Command) -> Result<Applied> {
+        let answer = self.propose(command).await;
+        if answer.is_err() {
+            self.metrics.failed_proposals.inc();
+        }
+        self.settle(answer?.map_err(Failed::from)).await
+    }
+
+    async fn propose(&self, command: Command) -> Result<std::result::Result<Applied, Refused>> {
         self.wait_until_registered().await?;
         self.admit()?;
-        let answer = self.node().write(command).await.map_err(status_of)?;
-        self.settle(answer.map_err(Failed::from)).await
+        self.node().write(command).await.map_err(status_of)
     }
 
     /// Translates the outcome of a write. A full store raises the alarm first.
@@ -220,8 +234,9 @@ impl Member {
     }
 }
 
-/// Below 3.5.13, Kubernetes serves no consistent lists from its cache.
-pub(crate) const ETCD_VERSION: &str = "3.5.16";
+/// The oldest version that kubeadm 1.34 accepts. From 3.5.13 on, Kubernetes serves consistent lists
+/// from its cache, and so relies on progress requests of watches. It assumes nothing else.
+pub(crate) const ETCD_VERSION: &str = "3.5.24";
 
 /// Longer than two election timeouts, and shorter than the 5 s of `etcdctl`.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(4500);

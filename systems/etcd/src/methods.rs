@@ -8,6 +8,8 @@ use crate::services::{
 use crate::wire::method::{Method, streaming, unary};
 
 pub(crate) struct Route {
+    pub(crate) service: &'static str,
+    pub(crate) name: &'static str,
     pub(crate) grpc_path: String,
     /// The path below `/v3/`.
     pub(crate) json_path: &'static str,
@@ -16,8 +18,9 @@ pub(crate) struct Route {
 
 pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let mut routes = Vec::new();
-    let mut add = |service: &str, name: &str, json_path, method| {
-        routes.push(Route { grpc_path: format!("/{service}/{name}"), json_path, method });
+    let mut add = |service, name, json_path, method| {
+        let grpc_path = format!("/{service}/{name}");
+        routes.push(Route { service, name, grpc_path, json_path, method });
     };
 
     let service = "etcdserverpb.KV";

@@ -1,5 +1,6 @@
 //! Starts the members of this process, and stops them.
 
+mod ports;
 mod restore;
 
 use std::process::ExitCode;
@@ -10,20 +11,28 @@ use futures::future::{join_all, try_join_all};
 use quorate::StopError;
 use quorate_systems::{Failure, Interrupt, Layout, Site, Spread, System, report, say, with_causes};
 use tokio::task::JoinSet;
-use tokio_rustls::TlsAcceptor;
 
+use self::ports::Ports;
+use crate::arguments::Url;
 use crate::member::{Member, Settings};
 use crate::{Arguments, demo, wire};
 
-/// Runs the program until it is interrupted, or a member fails.
+/// Runs the program with the arguments of this process, until it is interrupted or a member fails.
 #[must_use]
-pub fn run(arguments: &Arguments) -> ExitCode {
-    quorate_systems::run(&arguments.common, demo::run, async |it| serve(arguments, it).await)
+pub fn run() -> ExitCode {
+    let arguments = match Arguments::read() {
+        Ok(arguments) => arguments,
+        Err(reason) => {
+            report(format_args!("error: {reason}"));
+            return ExitCode::FAILURE;
+        }
+    };
+    quorate_systems::run(&arguments.common, demo::run, async |it| serve(&arguments, it).await)
 }
 
 async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Failure> {
-    let tls = wire::tls::acceptor(arguments)?;
-    let authenticates_clients = arguments.trusted_ca_file.is_some();
+    let mut ports = Ports::open(arguments)?;
+    let authenticates_clients = arguments.authenticates_clients();
     let system =
         System { name: "mini-etcd", port: 2379, authenticates_clients, spread: Spread::Ports };
     let mut layout = Layout::open(&arguments.common, system)?;
@@ -34,7 +43,7 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
     let running = async {
         let mut endings = Vec::new();
         for site in layout.sites.drain(..) {
-            let (member, tasks) = start_member(arguments, site, tls.clone()).await?;
+            let (member, tasks) = start_member(arguments, site, &mut ports).await?;
             members.push(Arc::clone(&member));
             endings.push(wait_for_end(member, tasks));
         }
@@ -53,17 +62,23 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
 async fn start_member(
     arguments: &Arguments,
     site: Site,
-    tls: Option<TlsAcceptor>,
+    ports: &mut Ports,
 ) -> Result<(Arc<Member>, JoinSet<()>), Failure> {
     let address = site.reachable_address()?;
     let Site { mut config, listener } = site;
+    let ports = ports.take(listener);
+    config.cluster = arguments.cluster;
+    config.tls = arguments.peer_tls();
+    config.listen = arguments.placement.listen_peer_urls.as_ref().map(|url| url.address.clone());
     if let Some(file) = &arguments.restore {
         restore::prepare(&mut config, file)?;
     }
-    let scheme = if tls.is_some() { "https" } else { "http" };
+
+    let own_url = Url { has_tls: ports[0].tls.is_some(), address };
     let settings = Settings {
         name: arguments.name.clone().unwrap_or_else(|| format!("n{:x}", config.node.0)),
-        client_url: arguments.client_url.clone().unwrap_or_else(|| format!("{scheme}://{address}")),
+        client_urls: arguments.client_urls.clone().unwrap_or_else(|| own_url.to_string()),
+        has_peer_tls: config.tls.is_some(),
         quota_bytes: arguments.quota_backend_bytes,
         history_bytes: arguments.history_bytes,
         max_client_requests: arguments.max_client_requests.into(),
@@ -75,7 +90,7 @@ async fn start_member(
     tasks.spawn(async move {
         // If the peers run as another cluster, serving alone would split the brain.
         restore::add_peers(&served, &config).await;
-        wire::serve(served, listener, tls).await;
+        join_all(ports.into_iter().map(|port| wire::serve(Arc::clone(&served), port))).await;
     });
     Ok((member, tasks))
 }
@@ -83,9 +98,9 @@ async fn start_member(
 fn greet(members: &[Arc<Member>], arguments: &Arguments) {
     let mut urls = Vec::new();
     for member in members {
-        let Settings { name, client_url, .. } = &member.settings;
-        say(format_args!("{name}  {client_url}"));
-        urls.push(client_url.as_str());
+        let Settings { name, client_urls, .. } = &member.settings;
+        say(format_args!("{name}  {client_urls}"));
+        urls.push(client_urls.as_str());
     }
     let certificates = match (&arguments.cert_file, &arguments.trusted_ca_file) {
         (None, _) => "",

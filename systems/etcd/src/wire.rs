@@ -12,7 +12,6 @@ pub(crate) mod tls;
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{BoxStream, Stream, StreamExt as _};
@@ -25,34 +24,55 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio_rustls::TlsAcceptor;
 
 use self::authority::Repaired;
 use self::connection::{Caller, Connection};
+use self::tls::Tls;
 use crate::member::Member;
 
 type Frames = BoxStream<'static, Result<Frame<Bytes>, Infallible>>;
 type Response = hyper::Response<Either<Full<Bytes>, StreamBody<Frames>>>;
 
-/// Answers the clients of `member`. Never ends.
-pub(crate) async fn serve(member: Arc<Member>, listener: TcpListener, tls: Option<TlsAcceptor>) {
+/// An open port of a member.
+pub(crate) struct Port {
+    pub(crate) listener: TcpListener,
+    pub(crate) tls: Option<Arc<Tls>>,
+    pub(crate) service: Service,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Service {
+    Clients,
+    /// Only the metrics and the health, for callers that may not see the keys.
+    Probes,
+}
+
+/// Answers the callers of `port`. Never ends.
+pub(crate) async fn serve(member: Arc<Member>, port: Port) {
+    let Port { listener, tls, service } = port;
     let serve = move |stream| {
         let caller = Connection::new(Arc::clone(&member));
         let tls = tls.clone();
         async move {
-            let Some(tls) = tls else { return serve_http(caller, stream).await };
-            if let Ok(Ok(stream)) =
-                tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await
-            {
-                Box::pin(serve_http(caller, stream)).await;
+            let Some(tls) = tls else { return serve_http(caller, stream, service).await };
+            if let Some(stream) = tls.accept(stream).await {
+                Box::pin(serve_http(caller, stream, service)).await;
             }
         }
     };
-    quorate_systems::accept(listener, serve).await;
+    match service {
+        Service::Clients => quorate_systems::accept(listener, serve).await,
+        Service::Probes => quorate_systems::accept_probes(listener, serve).await,
+    }
 }
 
-async fn serve_http(caller: Caller, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
-    let service = service_fn(move |request| Box::pin(respond(Arc::clone(&caller), request)));
+async fn serve_http(
+    caller: Caller,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    service: Service,
+) {
+    let service =
+        service_fn(move |request| Box::pin(respond(Arc::clone(&caller), request, service)));
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().max_buf_size(64 << 10);
     builder
@@ -69,7 +89,15 @@ async fn serve_http(caller: Caller, stream: impl AsyncRead + AsyncWrite + Unpin 
     _ = builder.serve_connection(TokioIo::new(Repaired::new(stream)), service).await;
 }
 
-async fn respond(caller: Caller, request: Request<Incoming>) -> Result<Response, Infallible> {
+async fn respond(
+    caller: Caller,
+    request: Request<Incoming>,
+    service: Service,
+) -> Result<Response, Infallible> {
+    if service == Service::Probes {
+        return Ok(Box::pin(probes::respond(&caller.member, request.uri())).await);
+    }
+
     let content_type = request.headers().get(CONTENT_TYPE);
     Ok(if content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc")) {
         grpc::respond(caller, request).await
@@ -99,5 +127,3 @@ const JSON: &str = "application/json";
 
 /// The concurrent calls of one connection. Further ones wait in the client.
 const STREAMS_MAX: u32 = 4096;
-
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -108,3 +108,51 @@ async fn invalid_writes_have_the_errors_of_etcd_and_change_nothing() {
     assert_eq!(client.put("z", "").await.unwrap(), 2);
     assert_eq!(client.range(range("\0", "\0")).await.unwrap().count, 1);
 }
+
+#[tokio::test]
+async fn a_nested_transaction_shares_the_revision_and_sees_the_old_conditions() {
+    let (_cluster, [client]) = start(&[]).await;
+    let range_is_empty = Compare { key: "a".into(), range_end: "z".into(), ..Compare::default() };
+    let mut inner = puts([put("b", "inner")]);
+    inner.compare.push(range_is_empty.clone());
+    inner.success.push(RequestOp { request: Some(Request::RequestRange(range("a", "z"))) });
+    let mut outer = puts([put("a", "outer")]);
+    outer.success.push(nested(inner));
+
+    for is_first in [true, false] {
+        let answer: TxnResponse = client.call("Txn", outer.clone()).await.unwrap();
+        let Some(Response::ResponseTxn(inner)) = &answer.responses[1].response else {
+            panic!("no nested answer")
+        };
+        assert_eq!((inner.succeeded, inner.responses.len()), (is_first, 2 * usize::from(is_first)));
+    }
+    let entries = client.range(range("a", "z")).await.unwrap().kvs;
+    assert!(entries.iter().map(|entry| entry.create_revision).eq([2, 2]));
+
+    // A transaction that only reads takes another path.
+    let reading = TxnRequest { compare: vec![range_is_empty], ..TxnRequest::default() };
+    assert!(!client.call::<TxnResponse>("Txn", reading).await.unwrap().succeeded);
+}
+
+#[tokio::test]
+async fn nested_transactions_share_the_limit_of_operations() {
+    let (_cluster, [client]) = start(&[]).await;
+    let around = |inner| TxnRequest { success: vec![nested(inner)], ..TxnRequest::default() };
+    let many = |count| puts((0..count).map(|key: u32| put(key.to_string(), "")));
+    let deep = |levels| (0..levels).fold(many(1), |inner, _| around(inner));
+    for txn in [around(many(127)), deep(40)] {
+        client.call::<TxnResponse>("Txn", txn).await.unwrap();
+    }
+
+    let empty = || nested(TxnRequest::default());
+    let wide =
+        TxnRequest { success: vec![empty(); 64], failure: vec![empty(); 64], compare: vec![] };
+    for txn in [around(many(128)), deep(129), around(wide)] {
+        let refused = client.call::<Empty>("Txn", txn).await;
+        assert_error(refused, Code::InvalidArgument, "too many operations in txn request");
+    }
+}
+
+fn nested(inner: TxnRequest) -> RequestOp {
+    RequestOp { request: Some(Request::RequestTxn(inner)) }
+}

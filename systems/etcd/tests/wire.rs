@@ -1,17 +1,12 @@
-//! The JSON gateway, TLS, and bad input.
-
-use std::sync::Arc;
+//! The JSON gateway, metrics, and bad input.
 
 use mini_etcd::proto::*;
-use quorate_systems::Cluster;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 use tonic::Code;
 
-use crate::kit::{PROGRAM, bounded, http, start};
+use crate::kit::{bounded, http, start};
 
 #[tokio::test]
 async fn the_gateway_speaks_as_patroni_expects() {
@@ -27,7 +22,8 @@ async fn the_gateway_speaks_as_patroni_expects() {
     );
     assert_eq!(post("lease/grant", r#"{"TTL":600,"ID":"7","other":"}\""}"#).await.1["ID"], "7");
     assert_eq!(post("lease/keepalive", r#"{"ID":7}"#).await.1["result"]["TTL"], "600");
-    let unknown = json!({ "code": 5, "message": "etcdserver: requested lease not found" });
+    let text = "etcdserver: requested lease not found";
+    let unknown = json!({ "code": 5, "error": text, "message": text });
     assert_eq!(post("kv/put", r#"{"key":"aw==","lease":8}"#).await, (404, unknown));
 
     // The watch stays open after the end of its request.
@@ -46,6 +42,32 @@ async fn the_gateway_speaks_as_patroni_expects() {
 }
 
 #[tokio::test]
+async fn the_metrics_have_the_names_that_the_alerts_of_etcd_read() {
+    let (cluster, [client]) = start(&["--quota-backend-bytes=1000"]).await;
+    client.put("key", "value").await.unwrap();
+    client.put("", "").await.unwrap_err();
+
+    let metrics = http(cluster.address(1), "GET /metrics", "").await.1;
+    let put = r#"grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put""#;
+    for line in [
+        "etcd_server_has_leader 1",
+        "etcd_server_leader_changes_seen_total 1",
+        "etcd_server_proposals_failed_total 0",
+        "etcd_mvcc_db_total_size_in_bytes 8",
+        "etcd_mvcc_db_total_size_in_use_in_bytes 8",
+        "etcd_server_quota_backend_bytes 1000",
+        "# TYPE etcd_disk_wal_fsync_duration_seconds histogram",
+        &format!(r#"grpc_server_handled_total{{{put},grpc_code="OK"}} 1"#),
+        &format!(r#"grpc_server_handled_total{{{put},grpc_code="InvalidArgument"}} 1"#),
+        &format!("grpc_server_handling_seconds_count{{{put}}} 2"),
+        "quorate_has_leader 1",
+    ] {
+        assert!(metrics.lines().any(|found| found == line), "{line} in {metrics}");
+    }
+    assert!(metrics.ends_with("# EOF\n") && metrics.matches("# EOF").count() == 1);
+}
+
+#[tokio::test]
 async fn bad_input_ends_only_its_own_call() {
     let (cluster, [client]) = start(&[]).await;
     for (body, status, text) in [
@@ -55,8 +77,7 @@ async fn bad_input_ends_only_its_own_call() {
         (r#"{"compare":"a secret"}"#, 400, "invalid TxnRequest"),
         (&r#"{"a":"#.repeat(100), 400, "32 levels"),
         (&format!(r#"{{"success":[{}{{}}]}}"#, "{},".repeat(16_400)), 400, "16384 values"),
-        (r#"{"success":[{"request_txn":{"success":[]}}]}"#, 501, "nested transactions"),
-        (r#"{"compare":[{"key":"aw==","range_end":"AA=="}]}"#, 501, "conditions on ranges"),
+        (r#"{"compare":[{"key":"aw==","target":9}]}"#, 501, "this kind of condition"),
     ] {
         let answer = http(cluster.address(1), "POST /v3/kv/txn", body).await;
         assert!(answer.0 == status && answer.1.contains(text), "{answer:?}");
@@ -76,51 +97,6 @@ async fn bad_input_ends_only_its_own_call() {
 }
 
 #[tokio::test]
-async fn with_an_authority_only_its_clients_are_served() {
-    let [server, trusted, stranger] =
-        [(); 3].map(|()| rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap());
-    let directory = tempfile::tempdir().unwrap();
-    let files = [
-        ("cert", server.cert.pem()),
-        ("key", server.signing_key.serialize_pem()),
-        ("trusted-ca", trusted.cert.pem()),
-    ];
-    let arguments = files.map(|(name, pem)| {
-        // As an editor on Windows saves it.
-        let path = directory.path().join(name);
-        std::fs::write(&path, format!("\u{feff}{}", pem.replace('\n', " \r\n"))).unwrap();
-        format!("--{name}-file={}", path.display())
-    });
-    let cluster = Cluster::found(PROGRAM, 1, &arguments.each_ref().map(String::as_str)).unwrap();
-
-    for (identity, is_served) in [(Some(trusted), true), (Some(stranger), false), (None, false)] {
-        let mut roots = RootCertStore::empty();
-        roots.add(server.cert.der().clone()).unwrap();
-        #[expect(deprecated, reason = "the crates use `ring` too, which builds without cmake")]
-        let config = ClientConfig::builder_with_provider(crypto::ring::default_provider().into());
-        let config =
-            config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
-        let config = match identity {
-            Some(identity) => {
-                let key = identity.signing_key.serialize_der().try_into().unwrap();
-                config.with_client_auth_cert(vec![identity.cert.der().clone()], key).unwrap()
-            }
-            None => config.with_no_client_auth(),
-        };
-        let stream = TcpStream::connect(cluster.address(1)).await.unwrap();
-        let connector = TlsConnector::from(Arc::new(config));
-        let mut stream = connector.connect("localhost".try_into().unwrap(), stream).await.unwrap();
-        _ = stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await;
-        let mut answer = Vec::new();
-        _ = bounded(stream.read_to_end(&mut answer)).await;
-        assert_eq!(
-            answer.ends_with(br#"{"etcdserver":"3.5.16","etcdcluster":"3.5.0"}"#),
-            is_served
-        );
-    }
-}
-
-#[tokio::test]
 async fn a_url_as_the_authority_is_accepted_however_its_frames_are_cut() {
     let (cluster, [_]) = start(&[]).await;
     for piece_bytes in [1, 1000] {
@@ -131,7 +107,7 @@ async fn a_url_as_the_authority_is_accepted_however_its_frames_are_cut() {
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         }
         let mut answer = Vec::new();
-        while !answer.ends_with(b"3.5.16") {
+        while !answer.ends_with(b"3.5.24") {
             answer.push(bounded(stream.read_u8()).await.unwrap());
         }
     }

@@ -1,9 +1,12 @@
 //! The arguments that every system has.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 use quorate::NodeId;
+
+use crate::Failure;
 
 /// The nodes that this process runs, and where.
 #[derive(Args, Debug)]
@@ -14,10 +17,10 @@ pub struct Arguments {
     pub(crate) nodes: u16,
     /// The address for clients. Further nodes take the next ports, or free ones for port 0.
     #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) listen: Option<String>,
+    pub listen: Option<String>,
     /// The directory for lasting data. Default: a temporary one.
     #[arg(long, value_name = "DIR")]
-    pub(crate) data: Option<PathBuf>,
+    pub data: Option<PathBuf>,
     /// Runs only the node with this id, in hexadecimal.
     #[arg(long, value_parser = parse_id, requires_all = ["peers", "listen", "data"])]
     pub id: Option<NodeId>,
@@ -40,6 +43,24 @@ pub struct Arguments {
     /// Ends when the standard input is closed, so that a child never outlives its parent.
     #[arg(long, hide = true)]
     pub(crate) child: bool,
+    /// Set by a system whose nodes use mutual TLS, so that their port may be exposed.
+    #[arg(skip)]
+    pub authenticates_peers: bool,
+}
+
+impl Arguments {
+    /// Checks that a port without authentication may be opened at `address`.
+    ///
+    /// # Errors
+    ///
+    /// If other machines could reach it, and the network is not trusted.
+    pub fn check_exposure(&self, address: SocketAddr) -> Result<(), Failure> {
+        if address.ip().is_loopback() || self.trust_network {
+            return Ok(());
+        }
+        let remedy = "use a loopback address, or pass --trust-network";
+        Err(format!("anyone who reaches {address} could read and write: {remedy}").into())
+    }
 }
 
 /// Reads the id of a node.

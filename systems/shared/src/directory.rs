@@ -11,10 +11,11 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
+use quorate::NodeId;
 use quorate_wal::DirectoryLock;
 use quorate_wal::data_dir::{Contents, DataDir};
 
-use crate::Failure;
+use crate::{Failure, parse_id};
 
 /// Marks `directory` as that of `owner`, and returns its lock.
 ///
@@ -41,6 +42,15 @@ pub fn claim(directory: &Path, owner: &str) -> Result<DirectoryLock, Failure> {
         _ => format!("cannot lock {name}: {error}"),
     })?;
     Ok(lock)
+}
+
+/// Returns the id of the single node that owns `directory`, if there is one.
+#[must_use]
+pub fn stored_id(directory: &Path) -> Option<NodeId> {
+    let owner = fs::read_to_string(directory.join("SYSTEM")).ok()?;
+    let (id, _system) =
+        owner.trim_start_matches('\u{feff}').strip_prefix("node ")?.split_once(' ')?;
+    parse_id(id).ok()
 }
 
 /// Returns the addresses of `count` nodes for their peers. Logs may contain them, so they stay.

@@ -8,7 +8,7 @@ use quorate::{Config, NodeId};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-use crate::{Arguments, Failure, Ports, directory, listener};
+use crate::{Arguments, Failure, Ports, directory, listener, report};
 
 /// The facts about a system that its layout depends on.
 #[derive(Clone, Copy, Debug)]
@@ -81,7 +81,7 @@ impl Site {
     ///
     /// If the port would be exposed.
     pub fn serve_tool(&mut self, address: &str, arguments: &Arguments) -> Result<(), Failure> {
-        check_exposure(resolve(address)?, arguments)?;
+        arguments.check_exposure(resolve(address)?)?;
         self.config.client_address = Some(address.to_owned());
         Ok(())
     }
@@ -108,7 +108,7 @@ impl Layout {
         let listen = resolve(arguments.listen.as_ref().unwrap_or(&usual))?;
         let http = arguments.http.as_deref().map(resolve).transpose()?;
         if !system.authenticates_clients {
-            check_exposure(listen, arguments)?;
+            arguments.check_exposure(listen)?;
         }
         let count = if arguments.id.is_some() { 1 } else { arguments.nodes };
         let mut listeners: Vec<TcpListener> = Vec::new();
@@ -133,6 +133,10 @@ impl Layout {
                 config.http_address = Some(shifted(http, offset)?.to_string());
             }
             layout.sites.push(Site { config, listener });
+        }
+
+        if layout.temporary.is_some() {
+            report("the data is temporary: pass --data DIR to keep it");
         }
         Ok(layout)
     }
@@ -170,7 +174,9 @@ impl Layout {
         let own = config.peers.get(&id);
         let own =
             own.ok_or_else(|| format!("--peers has no address for {:x}, which is --id", id.0))?;
-        check_exposure(resolve(own)?, arguments)?;
+        if !arguments.authenticates_peers {
+            arguments.check_exposure(resolve(own)?)?;
+        }
         self.lock = Some(directory::claim(data, &format!("node {:x} of {}", id.0, system.name))?);
         if arguments.join {
             config.founders.clear();
@@ -179,15 +185,12 @@ impl Layout {
     }
 }
 
-fn check_exposure(address: SocketAddr, arguments: &Arguments) -> Result<(), Failure> {
-    if address.ip().is_loopback() || arguments.trust_network {
-        return Ok(());
-    }
-    let remedy = "use a loopback address, or pass --trust-network";
-    Err(format!("anyone who reaches {address} could read and write: {remedy}").into())
-}
-
-fn resolve(address: &str) -> Result<SocketAddr, Failure> {
+/// Returns the first address of `HOST:PORT`.
+///
+/// # Errors
+///
+/// If it has another form, or the host is unknown.
+pub fn resolve(address: &str) -> Result<SocketAddr, Failure> {
     let found = address.to_socket_addrs().ok().and_then(|mut all| all.next());
     Ok(found.ok_or_else(|| format!("cannot resolve `{address}`: pass HOST:PORT"))?)
 }

@@ -88,7 +88,9 @@ impl<'a> Runner<'a> {
             ("128-puts".to_owned(), puts(128)),
             ("129-puts".to_owned(), puts(129)),
         ]);
-        let names = Names::default();
+        let mut names = Names::default();
+        names.add_version(super::CONTROL_VERSION);
+        names.add_version(super::REPORTED_VERSION);
         let mut runner = Self { program, cluster, _mirror: mirror, variables, names };
         runner.define_id("cluster", runner.cluster.status(1, "/header/cluster_id")?);
         for number in FOUNDERS {

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use self::generator::{Generator, Request};
 use super::cluster::{Cluster, FOUNDERS, Server, Setup};
+use super::{CONTROL_VERSION, REPORTED_VERSION};
 use crate::files;
 use crate::http::{self, Response};
 use crate::process::COMMAND_SECONDS;
@@ -23,6 +24,7 @@ pub(super) fn compare(setup: Setup<'_>, report: &mut Report) -> Result<(), Strin
         ours: Cluster::found(setup, "store")?,
         generator: Generator::new(SEED),
         tallies: BTreeMap::new(),
+        nested_answers: 0,
     };
     let result = comparison.run();
     let mut log = String::new();
@@ -39,10 +41,16 @@ pub(super) fn compare(setup: Setup<'_>, report: &mut Report) -> Result<(), Strin
     for line in ["GET /version", "GET /health"] {
         let get = |cluster: &Cluster<'_>| http::request(cluster.client_port(1), line, "", 1);
         // etcd agrees on its cluster version some seconds after the start.
-        let compare = || ensure_equal(get(&comparison.ours)?, get(&comparison.control)?);
+        let compare = || {
+            let expected = describe(&get(&comparison.control)?);
+            let expected = expected.replace(CONTROL_VERSION, REPORTED_VERSION);
+            ensure_equal(describe(&get(&comparison.ours)?), expected)
+        };
         report.case(line, wait::until(COMMAND_SECONDS, compare));
     }
-    comparison.check_unimplemented(report)
+    let result = ensure(comparison.nested_answers >= NESTED_ANSWERS_MIN, "too few have run");
+    report.case(&format!("{} answers have nested transactions", comparison.nested_answers), result);
+    Ok(())
 }
 
 struct Comparison<'a> {
@@ -53,6 +61,7 @@ struct Comparison<'a> {
     ours: Cluster<'a>,
     generator: Generator,
     tallies: BTreeMap<&'static str, Tally>,
+    nested_answers: usize,
 }
 
 #[derive(Default)]
@@ -89,6 +98,9 @@ impl Comparison<'_> {
         let tally = self.tallies.entry(request.path).or_default();
         if expected.status == 200 {
             tally.accepted += 1;
+            if describe(&expected).contains("response_txn") {
+                self.nested_answers += 1;
+            }
             self.generator.observe(&request, &expected.messages[0]);
         } else {
             tally.refused += 1;
@@ -119,22 +131,6 @@ impl Comparison<'_> {
         let values: BTreeSet<_> = entries.iter().map(|entry| entry[field].as_str()).collect();
         Ok(values.len() < entries.len())
     }
-
-    fn check_unimplemented(&self, report: &mut Report) -> Result<(), String> {
-        let on_range = json!({ "key": "YQ==", "range_end": "eg==", "version": 0 });
-        for (feature, body) in [
-            ("nested transactions", json!({ "success": [{ "request_txn": {} }] })),
-            ("comparisons on ranges", json!({ "compare": [on_range] })),
-        ] {
-            let request = Request::new("kv/txn", body);
-            let control = post(&self.control, 1, &request)?.status;
-            let ours = post(&self.ours, 1, &request)?.status;
-            let result = ensure_equal([control, ours], [200, 501]);
-            report.case(&format!("{feature} are UNIMPLEMENTED"), result);
-            report.difference(&format!("the store of Quorate has no {feature}"));
-        }
-        Ok(())
-    }
 }
 
 /// Returns the normalized answer of one member.
@@ -153,6 +149,11 @@ fn post(cluster: &Cluster<'_>, member: u64, request: &Request) -> Result<Respons
 /// Masks ids, terms and the time left of a lease, and sorts lists without a specified order.
 fn normalize(message: &mut Value) {
     let Some(fields) = message.as_object_mut() else { return };
+    // mini-etcd also has the field of etcd 3.4, which repeats the message.
+    if fields.get("error") == fields.get("message") {
+        fields.remove("error");
+    }
+
     let has_time_left = fields.contains_key("grantedTTL");
     for (name, value) in fields {
         match (name.as_str(), value) {
@@ -171,8 +172,11 @@ fn describe(response: &Response) -> String {
 const SEED: u64 = 1;
 
 /// Our members take turns in rounds, and the whole stores are compared before each round.
-const ROUNDS: usize = 60;
+const ROUNDS: usize = 100;
 const DRAWS_PER_ROUND: usize = 50;
+
+/// Most nested transactions are refused for a duplicate key or a missing lease.
+const NESTED_ANSWERS_MIN: usize = 50;
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,9 @@
 //! Runs Kubernetes on the store, with client certificates, while members are killed.
 
 mod control_plane;
+pub(super) mod kubeadm;
+
+use std::path::PathBuf;
 
 use quorate_harness::wait;
 use serde_json::{Value, json};
@@ -12,15 +15,15 @@ use crate::process::{self, COMMAND_SECONDS, Process};
 use crate::report::{Report, ensure, ensure_contains, ensure_equal};
 
 pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String> {
-    let packages = ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3"];
-    let bin = setup.installer.conda("kubernetes", &packages)?;
+    let bin = install(setup)?;
     control_plane::create_certificates(setup.directory)?;
     let mut cluster = Cluster::new(setup, "store")?;
     cluster.has_tls = true;
     cluster.start(&FOUNDERS)?;
     report.case("a client without a certificate is refused", check_anonymous(setup, &cluster));
 
-    let mut plane = ControlPlane::start(&bin, setup.directory, &cluster.endpoints(&FOUNDERS))?;
+    let store = format!("--etcd-servers={} {STORE_FILES}", cluster.endpoints(&FOUNDERS));
+    let mut plane = ControlPlane::start(&bin, setup.directory, &store)?;
     report.case("a stale update of a ConfigMap of nearly 1 MiB conflicts", check_conflict(&plane));
     report.case("all pages of a list show one revision", check_pages(&plane));
 
@@ -46,6 +49,11 @@ pub(super) fn check(setup: Setup<'_>, report: &mut Report) -> Result<(), String>
     report.case("a watch has the creation and the deletion of each pod once", result);
     plane.wait_until_ready()?;
     cluster.processes.ensure_running()
+}
+
+/// Installs Kubernetes, and returns the directory with its programs.
+fn install(setup: Setup<'_>) -> Result<PathBuf, String> {
+    setup.installer.conda("kubernetes", &["kubernetes-server=1.34.3", "kubernetes-client=1.34.3"])
 }
 
 fn check_anonymous(setup: Setup<'_>, cluster: &Cluster<'_>) -> Result<(), String> {
@@ -162,6 +170,9 @@ fn names<'a>(objects: impl IntoIterator<Item = &'a Value>) -> Vec<String> {
     names.sort();
     names
 }
+
+const STORE_FILES: &str =
+    "--etcd-cafile=ca.crt --etcd-certfile=client.crt --etcd-keyfile=client.key";
 
 const POD_COUNT: usize = 30;
 

@@ -22,6 +22,7 @@ pub(super) async fn run(member: Arc<Member>) {
         *observed.facts.lock() = Facts {
             revision: store.revision(),
             bytes: store.bytes(),
+            quota_bytes: store.limits().max_bytes,
             leases: store.leases().len(),
             has_alarm,
         };

@@ -1,7 +1,7 @@
 //! The writes of keys. `Put` and `DeleteRange` are transactions with one operation.
 
 use prost::Message;
-use quorate_coordination::{Command, Compare, Revision, Store, Txn};
+use quorate_coordination::{Command, Revision, Store, Txn};
 
 use super::range::{self, Budget};
 use super::{alarms, txn};
@@ -10,7 +10,7 @@ use crate::member::Member;
 use crate::proto::request_op::Request;
 use crate::proto::response_op::Response;
 use crate::proto::{
-    Acknowledgement, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+    self, Acknowledgement, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RequestOp, ResponseOp, TxnRequest, TxnResponse,
 };
 use crate::wire::connection::Caller;
@@ -38,24 +38,21 @@ pub(crate) async fn delete_range(
 
 pub(crate) async fn txn(caller: Caller, request: TxnRequest) -> Result<TxnResponse> {
     let member = &caller.member;
-    let conditions = request.compare.iter().map(txn::condition).collect::<Result<Vec<_>>>()?;
-    let success = txn::branch(&request.success)?;
-    let failure = txn::branch(&request.failure)?;
-    let operations = || request.success.iter().chain(&request.failure);
-    if operations().all(|operation| as_range(operation).is_some()) {
-        return Box::pin(read_only(&caller, conditions, request)).await;
+    // This also validates a request that only reads.
+    let command = Command::Txn(txn::translate(&request)?);
+    let mut operations = request.success.iter().chain(&request.failure);
+    if operations.all(|operation| as_range(operation).is_some()) {
+        return Box::pin(read_only(&caller, request)).await;
     }
 
     check_size(&request)?;
-    if operations().any(|operation| matches!(operation.request, Some(Request::RequestPut(_)))) {
+    if txn::has_put(&request) {
         alarms::check(member).await?;
     }
-    let guarded = conditions.into_iter().fold(success, Txn::when);
-    let applied = member.write(Command::Txn(guarded.otherwise(failure))).await?;
+    let applied = member.write(command).await?;
     let header = member.header(applied.revision);
     let succeeded = applied.succeeded;
-    let taken = if succeeded { &request.success } else { &request.failure };
-    Ok(TxnResponse { header, succeeded, responses: txn::responses(taken, applied)? })
+    Ok(TxnResponse { header, succeeded, responses: txn::responses(&request, applied)? })
 }
 
 pub(crate) async fn compact(caller: Caller, request: CompactionRequest) -> Result<Acknowledgement> {
@@ -71,20 +68,20 @@ pub(super) fn check_size(request: &impl Message) -> Result<()> {
 }
 
 /// Answers a transaction without writes by a read, which needs no entry in the log.
-async fn read_only(
-    caller: &Caller,
-    conditions: Vec<Compare>,
-    request: TxnRequest,
-) -> Result<TxnResponse> {
+async fn read_only(caller: &Caller, request: TxnRequest) -> Result<TxnResponse> {
+    let conditions = txn::conditions(&request)?;
     let operations = request.success.iter().chain(&request.failure);
     let choices: Vec<bool> = operations.filter_map(as_range).map(|it| it.serializable).collect();
     // Conditions alone often check a lock, and must not see an old state.
     let is_serializable = !choices.is_empty() && !choices.contains(&false);
     let read = move |member: &Member, store: &Store, budget: &mut Budget| {
+        for compare in request.compare.iter().filter(|compare| !compare.range_end.is_empty()) {
+            budget.spend_on_scan(store, &proto::keys(&compare.key, &compare.range_end))?;
+        }
         let succeeded = store.are_true(&conditions);
-        let taken = if succeeded { &request.success } else { &request.failure };
+
         let mut responses = Vec::new();
-        for range in taken.iter().filter_map(as_range) {
+        for range in txn::taken(&request, succeeded).iter().filter_map(as_range) {
             let mut response = range::evaluate(member, store, range, budget)?;
             response.header = txn::inner_header(store.revision());
             responses.push(ResponseOp { response: Some(Response::ResponseRange(response)) });

@@ -12,6 +12,7 @@ use quorate::{NodeId, Status, StopError, WriteError};
 use quorate_coordination::{Command, Revision, Store};
 use tokio::time::{sleep, timeout};
 
+use crate::arguments::{Url, id_for};
 use crate::errors::{
     BAD_TRANSFEREE, INVALID_URLS, LEARNER_BEHIND, MEMBER_NOT_FOUND, NO_LEADER, NOT_A_LEARNER,
     NOT_LEADER, PEER_EXISTS, Result, TIMED_OUT, TOO_LARGE, TOO_MANY_LEARNERS, status_of,
@@ -36,10 +37,17 @@ pub(crate) async fn list(caller: Caller, request: MemberListRequest) -> Result<M
 
 pub(crate) async fn add(caller: Caller, request: MemberAddRequest) -> Result<MemberAddResponse> {
     let member = &caller.member;
-    // A random id, because that of a removed member must never be used again. It has 16 digits.
-    let id = NodeId(RandomState::new().hash_one(()) | 1 << 60);
     let status = fresh_status(member).await?;
-    let address = free_address(&request.peer_ur_ls, id, &status)?;
+    let address = &peer_address(member, &request.peer_ur_ls)?;
+
+    // The new member derives the same id from its flags. If a removed member had this address, the
+    // node treats the new one like that member after the loss of its disk.
+    let mut id = id_for(address);
+    if status.membership.contains(id) {
+        // The member with this id may have moved. The new one then needs `--id`.
+        id = NodeId(RandomState::new().hash_one(()) | 1 << 60);
+    }
+    check_free(address, id, &status)?;
     if status.membership.learners.len() >= LEARNERS_MAX {
         return Err(TOO_MANY_LEARNERS.into());
     }
@@ -78,7 +86,8 @@ pub(crate) async fn update(
 ) -> Result<MembersResponse> {
     let id = NodeId(request.id);
     let status = status_with(&caller.member, id).await?;
-    let address = free_address(&request.peer_ur_ls, id, &status)?;
+    let address = &peer_address(&caller.member, &request.peer_ur_ls)?;
+    check_free(address, id, &status)?;
     set_role(&caller.member, id, address, is_learner(&status, id)).await?;
     listed_after_change(&caller.member).await
 }
@@ -116,7 +125,7 @@ pub(crate) async fn move_leader(caller: Caller, request: MoveLeaderRequest) -> R
 }
 
 /// Limits the number of URLs before memory is reserved for them.
-pub(crate) fn check_size(request: &[u8]) -> Result<()> {
+pub(crate) fn check_size(request: &Bytes) -> Result<()> {
     if request.len() > 4096 { Err(TOO_LARGE.into()) } else { Ok(()) }
 }
 
@@ -146,8 +155,9 @@ async fn listed(member: &Member) -> Result<MembersResponse> {
         } else {
             proto::Member::decode(note).unwrap_or_default()
         };
-        let peer_ur_ls =
-            Vec::from_iter(status.addresses.get(&id).map(|address| format!("http://{address}")));
+        let has_tls = member.settings.has_peer_tls;
+        let url = status.addresses.get(&id).cloned().map(|address| Url { has_tls, address });
+        let peer_ur_ls = Vec::from_iter(url.map(|url| url.to_string()));
         members.push(proto::Member {
             id: id.0,
             peer_ur_ls,
@@ -200,23 +210,30 @@ async fn status_with(member: &Member, id: NodeId) -> Result<Status> {
     if status.membership.contains(id) { Ok(status) } else { Err(MEMBER_NOT_FOUND.into()) }
 }
 
-/// Returns the address in `urls`, unless another member than `id` has it.
-fn free_address<'a>(urls: &'a [String], id: NodeId, status: &Status) -> Result<&'a str> {
-    let address = match urls {
+/// Returns the address in the peer URL of a request.
+fn peer_address(member: &Member, urls: &[String]) -> Result<String> {
+    let url: Url = match urls {
         [] => return Err(INVALID_URLS.into()),
-        [url] if url.starts_with("https://") => return Err(unsupported("TLS between members")),
-        [url] => url.trim().strip_prefix("http://").ok_or(INVALID_URLS)?,
+        [url] => url.parse().map_err(|_| INVALID_URLS)?,
         _ => return Err(unsupported("several peer URLs for one member")),
     };
+    if url.has_tls != member.settings.has_peer_tls {
+        return Err(unsupported("members with and without TLS in one cluster"));
+    }
+    Ok(url.address)
+}
+
+/// Fails if another member than `id` has `address`.
+fn check_free(address: &str, id: NodeId, status: &Status) -> Result<()> {
     let mut others = status.membership.nodes().filter(|other| *other != id);
     if others.any(|other| status.addresses.get(&other).is_some_and(|it| it == address)) {
         return Err(PEER_EXISTS.into());
     }
-    Ok(address)
+    Ok(())
 }
 
 fn own_description(member: &Member) -> proto::Member {
-    let client_ur_ls = vec![member.settings.client_url.clone()];
+    let client_ur_ls = member.settings.client_urls.split(',').map(str::to_owned).collect();
     proto::Member { name: member.settings.name.clone(), client_ur_ls, ..proto::Member::default() }
 }
 

@@ -183,7 +183,7 @@ impl Budget {
         Self { entries: usize::MAX, bytes: 1 << 30, is_exceeded: false }
     }
 
-    fn spend_on_scan(&mut self, store: &Store, keys: &Keys) -> Result<()> {
+    pub(super) fn spend_on_scan(&mut self, store: &Store, keys: &Keys) -> Result<()> {
         // Without a limit, the keys need not be counted.
         let Some(too_many) = self.entries.checked_add(1) else { return Ok(()) };
         self.spend(store.scan_length(keys, too_many), 0)

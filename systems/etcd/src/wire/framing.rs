@@ -106,7 +106,7 @@ const MESSAGE_BYTES_MAX: usize = 2 << 20;
 /// Base64 adds a third.
 const JSON_BYTES_MAX: usize = 3 << 20;
 
-/// A transaction has four levels.
+/// A transaction has four levels, and each nested one adds three.
 const DEPTH_MAX: usize = 32;
 
 /// The largest transaction has about 4,000 fields.

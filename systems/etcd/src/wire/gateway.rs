@@ -22,7 +22,10 @@ use crate::methods::ROUTES;
 
 pub(super) async fn respond(caller: Caller, request: Request<Incoming>) -> Response {
     call(caller, request).await.unwrap_or_else(|status| {
-        let error = json!({ "code": i32::from(status.code()), "message": status.message() });
+        // Patroni 3.0 reads the field `error`, which etcd 3.4 has.
+        let message = status.message();
+        let error =
+            json!({ "code": i32::from(status.code()), "error": message, "message": message });
         whole(http_status(&status), JSON, error.to_string())
     })
 }

@@ -21,7 +21,7 @@ pub(crate) struct Method {
     pub(super) request: String,
     pub(super) response: String,
     /// Examines a unary request before it is decoded.
-    check: fn(&[u8]) -> Result<()>,
+    check: fn(&Bytes) -> Result<()>,
     function: Function,
 }
 
@@ -85,8 +85,12 @@ impl Method {
         Self { request: Q::full_name(), response: A::full_name(), check: |_| Ok(()), function }
     }
 
-    pub(crate) fn checked_by(self, check: fn(&[u8]) -> Result<()>) -> Self {
+    pub(crate) fn checked_by(self, check: fn(&Bytes) -> Result<()>) -> Self {
         Self { check, ..self }
+    }
+
+    pub(crate) const fn is_unary(&self) -> bool {
+        matches!(self.function, Function::Unary(_))
     }
 
     /// Begins a call. With the metadata `hasleader`, it fails at a member that is cut off, so that

@@ -29,7 +29,7 @@ pub(super) async fn respond(member: &Member, uri: &Uri) -> Response {
             let health = member.node().health().await;
             verdict(health.is_ready, health.reason.as_deref())
         }
-        "/metrics" => match member.node().metrics().await {
+        "/metrics" => match member.metrics_text().await {
             Ok(metrics) => whole(StatusCode::OK, OPEN_METRICS, metrics),
             Err(_) => verdict(false, None),
         },

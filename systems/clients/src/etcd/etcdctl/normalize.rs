@@ -19,6 +19,10 @@ impl Names {
         self.by_word.insert(port.to_string(), format!("<{name}>"));
     }
 
+    pub(super) fn add_version(&mut self, version: &str) {
+        self.by_word.insert(version.to_owned(), "<version>".to_owned());
+    }
+
     /// Replaces known ids and ports by their names, and the values of `VARYING` by `*`.
     pub(super) fn normalize(&self, text: &str) -> String {
         let is_separator = |it: char| !it.is_alphanumeric() && it != '.';

@@ -17,6 +17,17 @@ pub(super) struct Request {
     pub(super) body: Value,
 }
 
+/// The place of a transaction in its request.
+#[derive(Clone, Copy)]
+struct Nesting {
+    depth: usize,
+    may_delete: bool,
+}
+
+impl Nesting {
+    const OUTERMOST: Self = Self { depth: 0, may_delete: true };
+}
+
 impl Generator {
     pub(super) fn new(seed: u64) -> Self {
         Self { random: SplitMix64::new(seed), revision: 1, compacted: 0 }
@@ -29,7 +40,7 @@ impl Generator {
             0..30 => ("kv/range", self.range(&["KEY", "VALUE", "VERSION", "CREATE", "MOD"])),
             30..55 => ("kv/put", self.put()),
             55..60 => ("kv/deleterange", self.delete()),
-            60..82 => ("kv/txn", self.txn()),
+            60..82 => ("kv/txn", self.txn(Nesting::OUTERMOST)),
             82..84 => ("kv/compaction", json!({ "revision": self.revision(), "physical": true })),
             // No lease expires during the run.
             84..89 => ("lease/grant", json!({ "ID": lease, "TTL": 3600 + self.below(100) })),
@@ -97,9 +108,10 @@ impl Generator {
         body
     }
 
-    fn txn(&mut self) -> Value {
+    fn txn(&mut self, nesting: Nesting) -> Value {
         let compare: Vec<_> = (0..self.below(3)).map(|_| self.comparison()).collect();
-        json!({ "compare": compare, "success": self.branch(), "failure": self.branch() })
+        let success = self.branch(nesting);
+        json!({ "compare": compare, "success": success, "failure": self.branch(nesting) })
     }
 
     fn comparison(&mut self) -> Value {
@@ -112,20 +124,34 @@ impl Generator {
             _ => ("VALUE", "value", self.value()),
         };
         let result = self.pick(&["EQUAL", "NOT_EQUAL", "GREATER", "LESS"]);
-        json!({ "key": self.key(), "target": target, "result": result, field: value })
+        let mut body = self.keys(30);
+        body["target"] = json!(target);
+        body["result"] = json!(result);
+        body[field] = value;
+        body
     }
 
-    fn branch(&mut self) -> Vec<Value> {
-        let operations = (0..self.below(4)).map(|_| match self.below(5) {
-            // Keys and values are unique, so these sorts have no ties.
-            0 | 1 => json!({ "request_range": self.range(&["KEY", "VALUE"]) }),
-            2 | 3 => json!({ "request_put": self.put() }),
-            _ => json!({ "request_delete_range": self.delete() }),
-        });
-        let mut operations: Vec<_> = operations.collect();
+    fn branch(&mut self, nesting: Nesting) -> Vec<Value> {
+        let mut inner = Nesting { depth: nesting.depth + 1, ..nesting };
+        let mut operations = Vec::new();
+        for _ in 0..self.below(4) {
+            operations.push(match self.below(6) {
+                0 | 1 => json!({ "request_put": self.put() }),
+                2 if nesting.may_delete => json!({ "request_delete_range": self.delete() }),
+                3 if inner.depth <= DEPTH_MAX => {
+                    let txn = self.txn(inner);
+                    // etcd does not compare deletes with the puts of an earlier nested transaction.
+                    inner.may_delete = false;
+                    json!({ "request_txn": txn })
+                }
+                // Keys and values are unique, so these sorts have no ties.
+                _ => json!({ "request_range": self.range(&["KEY", "VALUE"]) }),
+            });
+        }
+
         // etcd's check for duplicate keys overlooks deletes of open ranges. All its members then
         // panic if a put keeps the value of a deleted key.
-        if operations.iter().any(|operation| operation["request_put"].is_object()) {
+        if nesting.depth > 0 || json!(operations).to_string().contains("request_put") {
             operations.retain(|it| it["request_delete_range"]["range_end"] != base64(b"\0"));
         }
         operations
@@ -200,6 +226,8 @@ fn base64(bytes: &[u8]) -> String {
 /// Keys with shared prefixes, and with the least and the greatest byte.
 const KEYS: [&[u8]; 12] =
     [b"\0", b"a", b"a\0", b"a/1", b"a/2", b"a\xff", b"b", b"b/1", b"c", b"d", b"\xff", b"\xff\xff"];
+
+const DEPTH_MAX: usize = 3;
 
 /// Lease ids are signed on the wire.
 const LEASES: [&str; 4] = ["1", "77", "-5", "9223372036854775807"];

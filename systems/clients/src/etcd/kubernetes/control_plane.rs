@@ -16,7 +16,8 @@ pub(super) struct ControlPlane<'a> {
 }
 
 impl<'a> ControlPlane<'a> {
-    /// Starts the programs of `bin`. `directory` has the files of `create_certificates`.
+    /// Starts the programs of `bin`. `directory` has the files of `create_certificates`, and
+    /// `store` the flags by which the API server reaches etcd.
     pub(super) fn start(bin: &'a Path, directory: &'a Path, store: &str) -> Result<Self, String> {
         let port = free_port();
         let server = format!("https://127.0.0.1:{port}");
@@ -34,8 +35,7 @@ impl<'a> ControlPlane<'a> {
 
         let mut plane = Self { bin, directory, processes: Vec::new() };
         let flags = format!(
-            "{API_SERVER_FLAGS} --secure-port={port} --etcd-servers={store} \
-             --service-account-issuer={server}"
+            "{API_SERVER_FLAGS} --secure-port={port} {store} --service-account-issuer={server}"
         );
         plane.processes.push(plane.launch("kube-apiserver", &flags)?);
         plane.wait_until_ready()?;
@@ -99,7 +99,6 @@ pub(super) const SETTLE_SECONDS: u64 = 120;
 /// Secrets bypass the watch cache, so that the store itself serves their lists and watches.
 const API_SERVER_FLAGS: &str = "\
     --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --endpoint-reconciler-type=none \
-    --etcd-cafile=ca.crt --etcd-certfile=client.crt --etcd-keyfile=client.key \
     --tls-cert-file=server.crt --tls-private-key-file=server.key --client-ca-file=ca.crt \
     --service-account-key-file=server.key --service-account-signing-key-file=server.key \
     --service-cluster-ip-range=10.0.0.0/24 --anonymous-auth=false --watch-cache-sizes=secrets#0";

@@ -21,7 +21,8 @@ pub(crate) fn padding(backup_bytes: u64) -> Vec<u8> {
 pub(crate) fn open(mut file: impl Read + Seek) -> io::Result<impl Read> {
     let invalid = || {
         io::Error::other(
-            "it is cut, or is no snapshot of mini-etcd: copy the keys of an etcd by make-mirror",
+            "it is cut, or is no snapshot of mini-etcd: `etcdctl make-mirror` copies the keys of \
+             an etcd, but their revisions start over, and leased keys never expire",
         )
     };
     let file_bytes = file.seek(SeekFrom::End(0))?;
