@@ -66,8 +66,14 @@ pub enum QueryError {
 impl Connection {
     /// Starts a session of the user `postgres`.
     pub async fn open(address: SocketAddr) -> Result<Self, QueryError> {
+        Self::open_database(address, "postgres").await
+    }
+
+    /// Starts a session of the user `postgres` in the database `name`.
+    pub async fn open_database(address: SocketAddr, name: &str) -> Result<Self, QueryError> {
         let mut connection = Self::connect(address).await?;
-        connection.send(None, b"\0\x03\0\0user\0postgres\0\0").await?;
+        let startup = format!("\0\x03\0\0user\0postgres\0database\0{name}\0\0");
+        connection.send(None, startup.as_bytes()).await?;
         connection.answer().await?;
         Ok(connection)
     }

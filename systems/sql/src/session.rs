@@ -29,6 +29,7 @@ use crate::execute::Outcome;
 use crate::node::Node;
 use crate::protocol::{CancelKey, Formats, Request, Response, Severity, Startup, Status};
 use crate::sql::{self, Script};
+use crate::table::key::FIRST_DATABASE;
 
 /// Serves one client until it leaves, sends nonsense, or holds buffers that others need.
 pub(crate) async fn serve(node: Arc<Node>, stream: TcpStream) {
@@ -52,6 +53,10 @@ struct Session {
     node: Arc<Node>,
     wire: Wire,
     settings: Settings,
+    /// The name that the client has connected with.
+    database: Arc<str>,
+    /// The database that this name stood for in the last transaction.
+    last_database: Arc<str>,
     /// The open transaction. Each statement runs in one.
     block: Option<Block>,
     /// A session mostly uses the same tables again, so their keys are read with each snapshot.
@@ -72,6 +77,8 @@ impl Session {
         Self {
             wire,
             settings: Settings::default(),
+            database: FIRST_DATABASE.into(),
+            last_database: FIRST_DATABASE.into(),
             block: None,
             last_definitions: Vec::new(),
             statements: Statements::new(&node.memory),
@@ -131,6 +138,8 @@ impl Session {
                     return Ok(false);
                 }
                 Startup::Session { minor_version, parameters } => {
+                    // The future is large, and an idle connection should not hold its memory.
+                    Box::pin(self.choose_database(&parameters)).await?;
                     self.greet(minor_version, &parameters)?;
                     self.wire.flush().await?;
                     return Ok(true);
@@ -139,10 +148,27 @@ impl Session {
         }
     }
 
-    fn greet(&mut self, minor_version: u16, parameters: &[(String, String)]) -> Result<()> {
-        if parameters.iter().all(|(name, _)| name != "user") {
+    async fn choose_database(&mut self, parameters: &[(String, String)]) -> Result<()> {
+        let find = |wanted| parameters.iter().find(|(name, _)| name == wanted).map(|it| &it.1);
+        let Some(user) = find("user") else {
             return Err(Code::InvalidAuthorization.error("the startup message names no user"));
+        };
+        let name = find("database").filter(|name| !name.is_empty()).unwrap_or(user);
+        self.database = sql::truncated(name).into();
+        if &*self.database == FIRST_DATABASE {
+            return Ok(());
         }
+
+        // A node without a majority still accepts clients. Each transaction repeats this check.
+        let checked = timeout(DATABASE_CHECK_MAX, self.transaction()).await.map(|it| it.map(drop));
+        self.roll_back();
+        match checked {
+            Ok(Err(error)) if error.code == Code::UndefinedDatabase => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    fn greet(&mut self, minor_version: u16, parameters: &[(String, String)]) -> Result<()> {
         let mut extensions = Vec::new();
         for (name, value) in parameters {
             match name.as_str() {
@@ -259,5 +285,8 @@ impl Drop for Session {
 
 /// As in PostgreSQL.
 const STARTUP_MAX: Duration = Duration::from_secs(60);
+
+/// Below the shortest `connect_timeout` of libpq, which is 2 s.
+const DATABASE_CHECK_MAX: Duration = Duration::from_millis(1500);
 
 const LAST_WRITE_MAX: Duration = Duration::from_secs(1);

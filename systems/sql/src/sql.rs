@@ -15,7 +15,7 @@ mod query;
 mod statement;
 
 pub(crate) use self::expression::{Arithmetic, Comparison, Expression, Form};
-pub(crate) use self::lexer::Escape;
+pub(crate) use self::lexer::{Escape, truncated};
 pub(crate) use self::parser::{Script, parse, parse_expression};
 pub(crate) use self::query::{
     Assignment, Insert, Item, OnConflict, Query, Select, SortKey, Source, Update,

@@ -1,5 +1,7 @@
 //! A transaction over tables and rows, on top of one over keys.
 
+mod databases;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -19,6 +21,10 @@ use crate::table::{Table, key, undefined_table};
 pub(crate) struct Transaction {
     pub(crate) node: Arc<Node>,
     keys: transactions::Transaction,
+    /// The name that the client has connected with.
+    requested_database: Arc<str>,
+    /// The database that this name stands for.
+    pub(crate) database: Arc<str>,
     /// Whether the client has chosen the snapshot.
     is_in_past: bool,
     pub(crate) has_writes: bool,
@@ -51,9 +57,12 @@ impl Transaction {
     }
 
     fn new(node: &Arc<Node>, keys: transactions::Transaction) -> Self {
+        let database: Arc<str> = key::FIRST_DATABASE.into();
         Self {
             node: Arc::clone(node),
             keys,
+            requested_database: Arc::clone(&database),
+            database,
             is_in_past: false,
             has_writes: false,
             expires_at: Instant::now() + node.retention,
@@ -86,7 +95,7 @@ impl Transaction {
 
     /// Returns the likely definition of a table, without a read if this node has seen one.
     pub(crate) async fn guess_table(&mut self, name: &str) -> Result<Arc<Table>> {
-        match self.node.tables.guess(name) {
+        match self.node.tables.guess(&self.definition_key(name)) {
             Some(table) if !self.tables.contains_key(name) => Ok(table),
             _ => self.table(name).await,
         }
@@ -101,20 +110,26 @@ impl Transaction {
         if let Some(table) = self.tables.get(name) {
             return Ok(table.clone());
         }
-        let definition = key::definition(name);
+        let definition = self.definition_key(name);
         let values = self.keys.get_many(rows.iter().chain([&definition])).await;
         let mut values = self.check_read(values)?;
-        let table = self.node.tables.decode(name, values.pop().flatten().as_deref())?;
+        let table = self.node.tables.decode(definition, values.pop().flatten().as_deref())?;
         self.tables.insert(name.to_owned(), table.clone());
         self.keep_fetched(rows, values)?;
         Ok(table)
     }
 
+    /// Returns the tables of the database, in the order of their names.
     pub(crate) async fn all_tables(&mut self) -> Result<Vec<Table>> {
+        self.tables_below(&self.definition_key("")).await
+    }
+
+    /// Returns the definitions whose keys begin with `prefix`.
+    pub(crate) async fn tables_below(&mut self, prefix: &[u8]) -> Result<Vec<Table>> {
         let mut tables = Vec::new();
         let mut memory = self.node.memory.empty_reservation();
         let mut bytes = 0;
-        let mut keys = key::span(&[key::DEFINITIONS]);
+        let mut keys = key::span(prefix);
         loop {
             let page = self.scan(keys.clone(), PAGE_KEYS_MAX).await?;
             for (_, stored) in &page.items {
@@ -131,23 +146,21 @@ impl Transaction {
     pub(crate) async fn create_table(&mut self, mut table: Table) -> Result<Arc<Table>> {
         table.id = take_table_id(&self.node).await?;
         self.new_ids.insert(table.id);
-        self.put(&key::definition(&table.name), &table.encode())?;
+        self.put(&self.definition_key(&table.name), &table.encode())?;
         let table = Arc::new(table);
         self.tables.insert(table.name.clone(), Some(Arc::clone(&table)));
         Ok(table)
     }
 
-    /// Leaves the rows to the collector, because older snapshots still read them.
     pub(crate) fn drop_table(&mut self, table: &Table) -> Result<()> {
         self.tables.insert(table.name.clone(), None);
-        self.delete(&key::definition(&table.name))?;
-        self.put(&key::dropped(table.id).into(), &[])
+        self.remove_table(&Arc::clone(&self.database), table)
     }
 
     /// Makes the commit fail, at every level, if another transaction changes the definition.
     /// Otherwise rows could be committed to a table that is gone.
     pub(crate) fn pin_definition(&mut self, name: &str) -> Result<()> {
-        self.keys.validate(key::definition(name))?;
+        self.keys.validate(self.definition_key(name))?;
         self.count_memory()
     }
 
@@ -226,12 +239,26 @@ impl Transaction {
 
     /// Returns the keys of the definitions that this transaction has used.
     pub(crate) fn definition_keys(&self) -> Vec<Bytes> {
-        self.tables.keys().map(|name| key::definition(name)).collect()
+        let mut keys: Vec<_> = self.tables.keys().map(|name| self.definition_key(name)).collect();
+        if &*self.requested_database != key::FIRST_DATABASE {
+            keys.push(key::database(&self.requested_database));
+        }
+        keys
     }
 
     /// Returns whether this transaction has created or truncated `table`.
     pub(crate) fn is_new(&self, table: &Table) -> bool {
         self.new_ids.contains(&table.id)
+    }
+
+    fn definition_key(&self, name: &str) -> Bytes {
+        key::definition(&self.database, name)
+    }
+
+    /// Leaves the rows to the collector, because older snapshots still read them.
+    fn remove_table(&mut self, database: &str, table: &Table) -> Result<()> {
+        self.delete(&key::definition(database, &table.name))?;
+        self.put(&key::dropped(table.id).into(), &[])
     }
 
     fn keep_fetched(&mut self, rows: &[Bytes], values: Vec<Option<Bytes>>) -> Result<()> {
@@ -262,7 +289,11 @@ async fn take_table_id(node: &Node) -> Result<u32> {
     loop {
         let last = match counter.get(key::LAST_ID).await? {
             Some(stored) => stored[..].try_into().map_err(|_| Error::corrupted("id"))?,
-            None => [0; 4],
+            None => {
+                // The cluster has no table of release 0.1.1, which every name would have to reach.
+                counter.put(key::SEPARATE_NAMES, [])?;
+                [0; 4]
+            }
         };
         let id = u32::from_be_bytes(last).checked_add(1);
         let id = id.ok_or_else(|| Code::LimitExceeded.error("all ids for tables are used up"))?;

@@ -34,14 +34,7 @@ async fn a_collected_snapshot_is_refused_and_the_newest_version_stays() {
 
 #[tokio::test]
 async fn the_rows_of_dropped_and_truncated_tables_are_removed() {
-    let ports = Ports::reserve(2).unwrap();
-    let peers = [(NodeId(1), ports.addresses()[0].to_string())];
-    let mut cluster = Cluster::found(PROGRAM, 0, &[]).unwrap();
-    cluster.add(1, ports);
-    let config = Config::new(NodeId(1), cluster.directory(1), peers);
-
-    cluster.start(1, &[]).unwrap();
-    insist(cluster.address(1), "SHOW TABLES").await;
+    let (mut cluster, config) = start_with_config().await;
     let mut session = connect(&cluster, 1).await;
     for name in ["dropped", "truncated", "kept"] {
         session.run(&format!("CREATE TABLE {name} (i int)")).await;
@@ -64,6 +57,19 @@ async fn the_rows_of_dropped_and_truncated_tables_are_removed() {
     cluster.start(1, &[]).unwrap();
     assert_eq!(insist(cluster.address(1), "SELECT sum(i) FROM kept").await.value(), Some("45"));
     assert_eq!(insist(cluster.address(1), "SELECT i FROM truncated").await.value(), Some("7"));
+}
+
+/// Starts one node, and returns the settings with which a test can open its directory.
+pub(crate) async fn start_with_config() -> (Cluster, Config) {
+    let ports = Ports::reserve(2).unwrap();
+    let peers = [(NodeId(1), ports.addresses()[0].to_string())];
+    let mut cluster = Cluster::found(PROGRAM, 0, &[]).unwrap();
+    cluster.add(1, ports);
+    let config = Config::new(NodeId(1), cluster.directory(1), peers);
+
+    cluster.start(1, &[]).unwrap();
+    insist(cluster.address(1), "SHOW TABLES").await;
+    (cluster, config)
 }
 
 /// Opens the directory of a stopped node, and counts the keys after the definitions.

@@ -3,6 +3,7 @@
 
 mod collection;
 mod copy;
+mod databases;
 mod faults;
 mod history;
 mod isolation;

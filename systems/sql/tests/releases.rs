@@ -69,11 +69,12 @@ impl Subject for Sql {
 
     async fn contents(target: Target<'_>) -> Result<Vec<String>, Failure> {
         let mut contents = Vec::new();
-        for statement in
-            ["SHOW TABLES", "SELECT * FROM items ORDER BY id", "SELECT * FROM others ORDER BY a, b"]
-        {
+        for statement in ["SHOW TABLES", "SELECT * FROM items ORDER BY id"] {
             contents.extend(lines(&query(target, statement).await?));
         }
+        // Release 0.1.1 ignored the name of the database, so each name must reach its tables.
+        let mut other = Connection::open_database(target.address, "never_created").await?;
+        contents.extend(lines(&other.query("SELECT * FROM others ORDER BY a, b").await?));
         Ok(contents)
     }
 }

@@ -7,7 +7,6 @@ use super::scan::Scan;
 use super::{Outcome, Writer};
 use crate::error::{Code, Result};
 use crate::plan::{Search, default_of};
-use crate::protocol::Severity;
 use crate::sql::{CreateTable, Definition};
 use crate::table::{SYSTEM_COLUMNS, Table, duplicate_column};
 use crate::transaction::Transaction;
@@ -22,14 +21,19 @@ pub(crate) async fn define(transaction: &mut Transaction, it: &Definition) -> Re
                 let missing = format!("table \"{name}\" does not exist");
                 match transaction.find_table(name, &[]).await? {
                     Some(table) => transaction.drop_table(&table)?,
-                    None if *if_exists => {
-                        let notice = Code::Notice.error(missing + ", skipping");
-                        outcome.notices.push((Severity::Notice, notice));
-                    }
+                    None if *if_exists => outcome.skip(Code::Notice.error(missing)),
                     None => return Err(Code::UndefinedTable.error(missing)),
                 }
             }
         }
+        Definition::CreateDatabase { name } => transaction.create_database(name).await?,
+        Definition::DropDatabase { name, if_exists } => match transaction.drop_database(name).await
+        {
+            Err(error) if *if_exists && error.code == Code::UndefinedDatabase => {
+                outcome.skip(Code::Notice.error(error.message));
+            }
+            result => result?,
+        },
         Definition::Truncate { tables } => {
             for name in distinct(tables) {
                 let table = transaction.table(name).await?;
@@ -56,8 +60,7 @@ async fn create_table(
     let exists = transaction.find_table(name, &[]).await?.is_some();
     let duplicate = format!("relation \"{name}\" already exists");
     if exists && *if_not_exists {
-        let notice = Code::DuplicateTable.error(duplicate + ", skipping");
-        outcome.notices.push((Severity::Notice, notice));
+        outcome.skip(Code::DuplicateTable.error(duplicate));
         return Ok(());
     }
     if columns.len() > COLUMNS_MAX {
@@ -83,6 +86,7 @@ async fn create_table(
     for column in columns {
         default_of(column)?;
     }
+    transaction.pin_database().await?;
     transaction.create_table(table).await?;
     Ok(())
 }

@@ -50,7 +50,8 @@ pub(crate) async fn show_ranges(
     transaction: &mut Transaction,
     formats: &Formats,
 ) -> Result<Outcome> {
-    let tables = transaction.all_tables().await?;
+    let mut tables = transaction.tables_below(&[key::DEFINITIONS]).await?;
+    tables.extend(transaction.tables_below(key::LATER_DEFINITIONS).await?);
     let describe = |key: &Bytes| Value::text(key::describe(key, &tables));
     let mut rows = ResultSet::new(range_fields(), formats, &transaction.node.memory);
     for range in ranges(&transaction.node).await? {

@@ -39,6 +39,12 @@ impl Outcome {
         Self { rows: Some(rows), ..Self::new(verb) }
     }
 
+    /// Reports the error that `IF EXISTS` or `IF NOT EXISTS` has avoided.
+    pub(super) fn skip(&mut self, mut cause: Error) {
+        cause.message += ", skipping";
+        self.notices.push((Severity::Notice, cause));
+    }
+
     pub(crate) fn tag(&self) -> String {
         match self.count {
             // The 0 was once the id of the new row.

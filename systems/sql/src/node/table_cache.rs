@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::error::Result;
@@ -16,7 +17,7 @@ pub(crate) struct TableCache(Mutex<Entries>);
 
 #[derive(Default)]
 struct Entries {
-    by_name: BTreeMap<String, Entry>,
+    by_key: BTreeMap<Bytes, Entry>,
     /// The size of all entries that were added since the cache was empty.
     added_bytes: usize,
 }
@@ -27,18 +28,18 @@ struct Entry {
 }
 
 impl TableCache {
-    pub(crate) fn guess(&self, name: &str) -> Option<Arc<Table>> {
-        self.0.lock().by_name.get(name).map(|entry| Arc::clone(&entry.table))
+    pub(crate) fn guess(&self, key: &[u8]) -> Option<Arc<Table>> {
+        self.0.lock().by_key.get(key).map(|entry| Arc::clone(&entry.table))
     }
 
-    /// Returns the definition that a transaction has read for `name`, and makes it the next guess.
-    pub(crate) fn decode(&self, name: &str, stored: Option<&[u8]>) -> Result<Option<Arc<Table>>> {
+    /// Returns the definition that a transaction has read at `key`, and makes it the next guess.
+    pub(crate) fn decode(&self, key: Bytes, stored: Option<&[u8]>) -> Result<Option<Arc<Table>>> {
         let mut entries = self.0.lock();
         let Some(stored) = stored else {
-            entries.by_name.remove(name);
+            entries.by_key.remove(&key);
             return Ok(None);
         };
-        if let Some(entry) = entries.by_name.get(name).filter(|entry| entry.stored == stored) {
+        if let Some(entry) = entries.by_key.get(&key).filter(|entry| entry.stored == stored) {
             return Ok(Some(Arc::clone(&entry.table)));
         }
         let table = Arc::new(Table::decode(stored)?);
@@ -47,7 +48,7 @@ impl TableCache {
         }
         entries.added_bytes += stored.len();
         let entry = Entry { stored: stored.to_vec(), table: Arc::clone(&table) };
-        entries.by_name.insert(name.to_owned(), entry);
+        entries.by_key.insert(key, entry);
         Ok(Some(table))
     }
 }

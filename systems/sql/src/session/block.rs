@@ -60,7 +60,8 @@ impl Session {
 
     pub(super) async fn transaction(&mut self) -> Result<&mut Transaction> {
         let node = Arc::clone(&self.node);
-        self.block().transaction(&node).await
+        let database = Arc::clone(&self.database);
+        self.block().transaction(&node, &database).await
     }
 
     /// Waits for a message. Meanwhile it frees a transaction that outlives the retention, so that
@@ -91,6 +92,7 @@ impl Session {
         let transaction = self.block.take().and_then(|block| block.transaction);
         if let Some(transaction) = &transaction {
             self.last_definitions = transaction.definition_keys();
+            self.last_database = Arc::clone(&transaction.database);
         }
 
         let result = match transaction {
@@ -186,7 +188,7 @@ impl Block {
         self.phase == Phase::Implicit && !self.has_statements
     }
 
-    async fn transaction(&mut self, node: &Arc<Node>) -> Result<&mut Transaction> {
+    async fn transaction(&mut self, node: &Arc<Node>, name: &Arc<str>) -> Result<&mut Transaction> {
         if self.has_expired {
             return Err(too_old());
         }
@@ -194,11 +196,12 @@ impl Block {
             Level::Serializable => Isolation::Serializable,
             _ => Isolation::Snapshot,
         };
-        let transaction = match (self.transaction.take(), self.as_of) {
-            (Some(open), _) => open,
+        let mut transaction = match (self.transaction.take(), self.as_of) {
+            (Some(open), _) => return Ok(self.transaction.insert(open)),
             (None, Some(at)) => Box::new(Box::pin(Transaction::begin_at(node, at)).await?),
             (None, None) => Box::new(Transaction::begin(node, isolation, &self.likely_keys).await?),
         };
+        transaction.enter(name).await?;
         Ok(self.transaction.insert(transaction))
     }
 }

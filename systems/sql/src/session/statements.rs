@@ -20,7 +20,7 @@ use crate::expr::Folder;
 use crate::plan::{Plan, Task};
 use crate::protocol::Formats;
 use crate::sql::{Query, Statement};
-use crate::table::undefined_table;
+use crate::table::{key, undefined_table};
 use crate::transaction::Transaction;
 use crate::value::Value;
 
@@ -96,7 +96,9 @@ impl Session {
             let remedy = "use BEGIN or SET TRANSACTION with AS OF SYSTEM TIME";
             return Err(Error::unsupported(format!("a second snapshot in a block; {remedy}")));
         }
-        Box::pin(Transaction::begin_at(&self.node, Past::parse(time)?)).await.map(Some)
+        let mut past = Box::pin(Transaction::begin_at(&self.node, Past::parse(time)?)).await?;
+        Box::pin(past.enter(&self.database)).await?;
+        Ok(Some(past))
     }
 
     async fn attempt(
@@ -140,6 +142,9 @@ impl Session {
             }
             Statement::Define(definition) => {
                 self.block().check_writable(definition.tag())?;
+                if definition.is_of_database() {
+                    self.check_alone(definition.tag(), call.is_last)?;
+                }
                 execute::define(self.transaction().await?, definition).await
             }
             Statement::Show(name) => self.show(name, formats),
@@ -202,7 +207,8 @@ impl Session {
         let mut early_guess = None;
         if past.is_none()
             && !self.block().has_snapshot()
-            && let Some(table) = self.node.tables.guess(&source.table)
+            && let Some(table) =
+                self.node.tables.guess(&key::definition(&self.last_database, &source.table))
         {
             let job = plan_for(Some(Arc::clone(&table)));
             self.block().likely_keys.extend(first_keys(&job));

@@ -24,6 +24,19 @@ impl Parser<'_> {
             Definition::Truncate { tables }
         } else if self.eat("alter table") {
             self.alter_table()?
+        } else if self.eat("create database") {
+            let name = self.name()?;
+            self.refuse(&["not exists"], "IF NOT EXISTS for databases")?;
+            if !self.is_at_end() {
+                return Err(Error::unsupported("options of CREATE DATABASE"));
+            }
+            Definition::CreateDatabase { name }
+        } else if self.eat("drop database") {
+            let if_exists = self.eat("if exists");
+            let name = self.name()?;
+            // Open sessions never prevent the drop.
+            self.eat_any(&["with ( force )", "( force )"]);
+            Definition::DropDatabase { name, if_exists }
         } else {
             return Ok(None);
         }))

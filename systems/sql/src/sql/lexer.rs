@@ -281,7 +281,7 @@ const fn continues_name(byte: u8) -> bool {
     begins_name(byte) || byte.is_ascii_digit()
 }
 
-fn truncated(name: &str) -> &str {
+pub(crate) fn truncated(name: &str) -> &str {
     (0..=NAME_BYTES_MAX).rev().find_map(|end| name.get(..end)).unwrap_or_default()
 }
 

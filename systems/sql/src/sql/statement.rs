@@ -35,6 +35,8 @@ pub(crate) enum Definition {
     Drop { tables: Vec<String>, if_exists: bool },
     Truncate { tables: Vec<String> },
     AddPrimaryKey { table: String, columns: Vec<String> },
+    CreateDatabase { name: String },
+    DropDatabase { name: String, if_exists: bool },
 }
 
 #[derive(Debug, Default)]
@@ -118,7 +120,13 @@ impl Definition {
             Self::Drop { .. } => "DROP TABLE",
             Self::Truncate { .. } => "TRUNCATE TABLE",
             Self::AddPrimaryKey { .. } => "ALTER TABLE",
+            Self::CreateDatabase { .. } => "CREATE DATABASE",
+            Self::DropDatabase { .. } => "DROP DATABASE",
         }
+    }
+
+    pub(crate) const fn is_of_database(&self) -> bool {
+        matches!(self, Self::CreateDatabase { .. } | Self::DropDatabase { .. })
     }
 }
 

@@ -3,7 +3,10 @@
 //! | key | value |
 //! |---|---|
 //! | `0` | the last id of a table |
-//! | `1`, name | the definition of a table |
+//! | `0`, `0` | nothing; absent if release 0.1.1 has created the first table |
+//! | `0`, `1`, database | one byte: 1 if the database exists, 2 if it was dropped |
+//! | `0`, `2`, database, `0`, name | the definition of a table in that database |
+//! | `1`, name | the definition of a table in the database `postgres` |
 //! | `2`, id | nothing; the rows of this id wait for their removal |
 //! | `3`, id, primary key | a row |
 //!
@@ -57,6 +60,9 @@ pub(crate) fn describe<'a>(key: &'a [u8], tables: impl IntoIterator<Item = &'a T
     match key {
         [] | LAST_ID => "/".to_owned(),
         [DEFINITIONS, name @ ..] => format!("/(tables)/{}", String::from_utf8_lossy(name)),
+        [0, _, names @ ..] => {
+            format!("/(databases)/{}", String::from_utf8_lossy(names).replace('\0', "/"))
+        }
         _ => match tables.into_iter().find(|table| key.starts_with(&rows(table.id))) {
             Some(table) => table.describe_key(key),
             None => format!("/(dropped){}", hexadecimal(&key[1..])),
@@ -84,8 +90,16 @@ fn hexadecimal(bytes: &[u8]) -> String {
     if digits.is_empty() { digits } else { format!("/0x{digits}") }
 }
 
-pub(crate) fn definition(name: &str) -> Bytes {
-    [&[DEFINITIONS], name.as_bytes()].concat().into()
+pub(crate) fn database(name: &str) -> Bytes {
+    [DATABASES, name.as_bytes()].concat().into()
+}
+
+/// For an empty `name`, returns the prefix of all definitions in `database`.
+pub(crate) fn definition(database: &str, name: &str) -> Bytes {
+    if database == FIRST_DATABASE {
+        return [&[DEFINITIONS], name.as_bytes()].concat().into();
+    }
+    [LATER_DEFINITIONS, database.as_bytes(), &[0], name.as_bytes()].concat().into()
 }
 
 pub(crate) fn dropped(id: u32) -> Vec<u8> {
@@ -150,7 +164,14 @@ pub(super) fn from_number(number: i64, data_type: DataType) -> Value {
     }
 }
 
+/// Always exists, and has the tables of release 0.1.1.
+pub(crate) const FIRST_DATABASE: &str = "postgres";
+
+// The catalog sorts before all rows, so that the range of the clock can read it with a snapshot.
 pub(crate) const LAST_ID: &[u8] = &[0];
+pub(crate) const SEPARATE_NAMES: &[u8] = &[0, 0];
+pub(crate) const DATABASES: &[u8] = &[0, 1];
+pub(crate) const LATER_DEFINITIONS: &[u8] = &[0, 2];
 pub(crate) const DEFINITIONS: u8 = 1;
 pub(crate) const DROPPED: u8 = 2;
 const ROWS: u8 = 3;
