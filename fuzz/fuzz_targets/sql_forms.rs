@@ -16,7 +16,7 @@ use libfuzzer_sys::fuzz_target;
 use mini_sql::*;
 use quorate_fuzz::with_memory_limit;
 use sql::ColumnDefinition;
-use table::{Table, key};
+use table::{Index, IndexKind, Table, key};
 use value::{DataType, Value, utf8};
 
 fuzz_target!(|input: &[u8]| {
@@ -37,7 +37,10 @@ fn check_row(input: &[u8], data_type: DataType) {
     let Some((primary_key, value)) = rest.split_at_checked(usize::from(*length)) else { return };
     let name = String::new();
     let column = ColumnDefinition { name, data_type, is_required: false, default: None };
-    let table = Table { id: 1, name: "t".to_owned(), columns: vec![column; 3], key: vec![1] };
+    let mut table = Table { id: 1, columns: vec![column; 3], key: vec![1], ..Table::default() };
+    let index = Index { id: 2, name: String::new(), columns: vec![0, 2], kind: IndexKind::Plain };
+    table.indexes.push(index);
+    table.describe_key(&[&key::rows(2), primary_key].concat());
     let key = [&key::rows(table.id), primary_key].concat();
     key::describe(&key, std::slice::from_ref(&table));
     key::describe(primary_key, &[]);

@@ -26,7 +26,7 @@ use plan::{Parameters, Plan, Search, Span, Task};
 use protocol::{CopyText, Request, Response, Severity, Startup};
 use quorate_fuzz::with_memory_limit;
 use sql::{Definition, Query, Statement};
-use table::Table;
+use table::{Index, IndexKind, Table};
 use value::{Value, utf8};
 
 fuzz_target!(|input: &[u8]| {
@@ -111,7 +111,10 @@ fn evaluate(task: &Task) -> Result<()> {
 }
 
 fn check_spans(search: &Search, row: &[Value]) -> Result<()> {
-    let key = TABLE.key_of(row)?;
+    let mut key = TABLE.key_of(row)?;
+    if let Some(index) = search.index {
+        key = TABLE.entry_of(&TABLE.indexes[index], row, &key)?;
+    }
     let holds_row = |span: &&Span| match span {
         Span::Key(single) => *single == key,
         Span::Range(keys) => keys.contains(&key),
@@ -130,7 +133,12 @@ fn store(row: &[Value]) -> Result<()> {
 
 static TABLE: LazyLock<Arc<Table>> = LazyLock::new(|| {
     let Statement::Define(Definition::Create(create)) = statement(DEFINITION) else { panic!() };
-    let mut table = Table { id: 255, name: create.name, columns: create.columns, key: Vec::new() };
+    let mut table =
+        Table { id: 255, name: create.name, columns: create.columns, ..Table::default() };
+    table.indexes = vec![
+        Index { id: 256, name: "plain".to_owned(), columns: vec![3, 1], kind: IndexKind::Plain },
+        Index { id: 257, name: "unique".to_owned(), columns: vec![4, 5], kind: IndexKind::Unique },
+    ];
     table.set_key(&create.primary_keys[0]).unwrap();
     Arc::new(table)
 });

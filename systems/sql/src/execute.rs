@@ -1,6 +1,7 @@
 //! Runs statements in a transaction.
 
 mod define;
+mod indexes;
 mod inspect;
 mod outcome;
 mod scan;
@@ -62,7 +63,7 @@ pub(crate) fn run_without_table(
 pub(crate) fn first_keys(task: &Task) -> Vec<Bytes> {
     if let Task::Insert(insertion) = task {
         let rows = insertion.rows.iter().take(FETCH_KEYS_MAX).map(|row| insertion.complete(row));
-        return rows.filter_map(|row| write::valid_key(&insertion.table, &row)).collect();
+        return rows.flat_map(|row| write::unique_keys(&insertion.table, &row)).collect();
     }
     let spans = task.search().into_iter().flat_map(|search| &search.spans);
     spans.take(FETCH_KEYS_MAX).map_while(Span::key).cloned().collect()

@@ -21,5 +21,6 @@ pub(crate) use self::query::{
     Assignment, Insert, Item, OnConflict, Query, Select, SortKey, Source, Update,
 };
 pub(crate) use self::statement::{
-    ColumnDefinition, Control, CopyFrom, CreateTable, Definition, Level, Modes, Statement,
+    ColumnDefinition, Control, CopyFrom, CreateIndex, CreateTable, Definition, Level, Modes,
+    Statement, Unique,
 };

@@ -1,21 +1,17 @@
-//! The definition of a table, and its stored form.
+//! The definition of a table.
 
+pub(crate) mod index;
 pub(crate) mod key;
 mod row;
+mod stored;
 mod varint;
 
-use self::varint::{put_text, put_varint, take_text, take_varint};
+pub(crate) use self::index::{Index, IndexKind};
 use crate::error::{Code, Error, Result};
 use crate::sql::ColumnDefinition;
 use crate::value::{DataType, Value};
 
-/// The stored form has varints, and texts that begin with their length plus one:
-///
-/// ```text
-/// version  id  name  column count  column..  key length  key column..
-/// column:  name  type oid  length or 0  is required  default, or 0
-/// ```
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct Table {
     /// Never used again. `TRUNCATE` and `ADD PRIMARY KEY` take a new one.
     pub(crate) id: u32,
@@ -23,48 +19,17 @@ pub(crate) struct Table {
     pub(crate) columns: Vec<ColumnDefinition>,
     /// The positions of the columns of the primary key. Without any, rows have hidden keys.
     pub(crate) key: Vec<usize>,
+    pub(crate) indexes: Vec<Index>,
 }
 
 impl Table {
-    pub(crate) fn decode(mut input: &[u8]) -> Result<Self> {
-        let table = Self::take(&mut input).filter(|_| input.is_empty());
-        table.ok_or_else(|| Error::corrupted("table definition"))
-    }
-
-    fn take(input: &mut &[u8]) -> Option<Self> {
-        if take_varint::<u8>(input)? != VERSION {
-            return None;
-        }
-        let id = take_varint(input)?;
-        let name = take_text(input)??.to_owned();
-        let mut table = Self { id, name, columns: Vec::new(), key: Vec::new() };
-        for _ in 0..take_varint::<u16>(input)? {
-            let name = take_text(input)??.to_owned();
-            let data_type = DataType::from_oid(take_varint(input)?)?;
-            let length = Some(take_varint(input)?).filter(|length| *length > 0);
-            table.columns.push(ColumnDefinition {
-                name,
-                data_type: data_type.with_length(length),
-                is_required: take_varint::<u8>(input)? == 1,
-                default: take_text(input)?.map(str::to_owned),
-            });
-        }
-        for _ in 0..take_varint::<u8>(input)? {
-            table.key.push(take_varint(input).filter(|column| *column < table.columns.len())?);
-        }
-        Some(table)
-    }
-
     /// Makes `names` the primary key, whose columns may then not be null.
     pub(crate) fn set_key(&mut self, names: &[String]) -> Result<()> {
         let key = self.positions(names)?;
         if !self.key.is_empty() {
             return Err(self.second_key());
         }
-        if key.len() > KEY_COLUMNS_MAX {
-            let message = format!("a primary key has more than {KEY_COLUMNS_MAX} columns");
-            return Err(Code::TooManyColumns.error(message));
-        }
+        check_key_width(&key)?;
         for column in &key {
             self.columns[*column].is_required = true;
         }
@@ -72,23 +37,39 @@ impl Table {
         Ok(())
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut output = vec![VERSION];
-        put_varint(&mut output, self.id.into());
-        put_text(&mut output, Some(&self.name));
-        put_varint(&mut output, self.columns.len() as u128);
-        for column in &self.columns {
-            put_text(&mut output, Some(&column.name));
-            put_varint(&mut output, column.data_type.oid().into());
-            put_varint(&mut output, column.data_type.length().unwrap_or(0).into());
-            put_varint(&mut output, column.is_required.into());
-            put_text(&mut output, column.default.as_deref());
+    pub(crate) fn add_index(&mut self, index: Index) -> Result<()> {
+        check_key_width(&index.columns)?;
+        if self.indexes.len() == INDEXES_MAX {
+            let message = format!("a table can have at most {INDEXES_MAX} indexes");
+            return Err(Code::LimitExceeded.error(message));
         }
-        put_varint(&mut output, self.key.len() as u128);
-        for column in &self.key {
-            put_varint(&mut output, *column as u128);
-        }
-        output
+        self.indexes.push(index);
+        Ok(())
+    }
+
+    /// Returns the ids under which the table stores keys.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = u32> {
+        [self.id].into_iter().chain(self.indexes.iter().map(|index| index.id))
+    }
+
+    pub(crate) fn key_name(&self) -> String {
+        format!("{}{KEY_SUFFIX}", self.name)
+    }
+
+    /// Returns a value of `row` in the form that keys hold.
+    pub(crate) fn comparable(&self, row: &[Value], column: usize) -> Value {
+        let value = row[column].clone();
+        if self.type_of(column).is_char() { value.trimmed() } else { value }
+    }
+
+    pub(crate) fn type_of(&self, column: usize) -> DataType {
+        self.columns[column].data_type
+    }
+
+    /// Returns the names of `columns`, with `separator` between them.
+    pub(crate) fn names(&self, columns: &[usize], separator: &str) -> String {
+        let names: Vec<&str> = columns.iter().map(|it| self.columns[*it].name.as_str()).collect();
+        names.join(separator)
     }
 
     pub(crate) fn find(&self, name: &str) -> Option<usize> {
@@ -128,10 +109,11 @@ impl Table {
         Ok(())
     }
 
+    /// `key` is that of a row, or of an entry of an index.
     pub(crate) fn duplicate_key(&self, key: &[u8]) -> Error {
+        let name = self.index_at(key).map_or_else(|| self.key_name(), |it| it.name.clone());
         Code::UniqueViolation.error(format!(
-            "duplicate key value violates unique constraint \"{}_pkey\": {} exists",
-            self.name,
+            "duplicate key value violates unique constraint \"{name}\": {} exists",
             self.describe_key(key)
         ))
     }
@@ -140,6 +122,14 @@ impl Table {
         let message = format!("multiple primary keys for table \"{}\" are not allowed", self.name);
         Code::InvalidTableDefinition.error(message)
     }
+}
+
+fn check_key_width(columns: &[usize]) -> Result<()> {
+    if columns.len() > KEY_COLUMNS_MAX {
+        let message = format!("a key or an index has more than {KEY_COLUMNS_MAX} columns");
+        return Err(Code::TooManyColumns.error(message));
+    }
+    Ok(())
 }
 
 pub(crate) fn duplicate_column(name: &str) -> Error {
@@ -153,7 +143,11 @@ pub(crate) fn undefined_table(name: &str) -> Error {
 /// Every table of PostgreSQL has these columns.
 pub(crate) const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 
-const VERSION: u8 = 1;
+/// Follows the name of a table in the name of its primary key.
+pub(crate) const KEY_SUFFIX: &str = "_pkey";
+
+/// Bounds the keys that one row writes.
+const INDEXES_MAX: usize = 32;
 
 /// As in PostgreSQL.
 const KEY_COLUMNS_MAX: usize = 32;
@@ -196,6 +190,35 @@ mod tests {
     }
 
     #[test]
+    fn a_definition_with_an_index_has_the_second_version() {
+        let mut table = table();
+        let first_version = table.encode();
+        table.add_index(index(IndexKind::Unique)).unwrap();
+        let stored = [b"\x02", &first_version[1..], b"\x01\x08\x02i\x01\x02\x03\x05"].concat();
+        assert_eq!(table.encode(), stored);
+        assert_eq!(Table::decode(&stored).unwrap(), table);
+
+        for unknown in [[&stored[..], b"\x7f"], [b"\x03", &stored[1..]], [b"\x01", &stored[1..]]] {
+            assert!(Table::decode(&unknown.concat()).is_err());
+        }
+    }
+
+    #[test]
+    fn an_entry_keeps_its_bytes() {
+        let entry = |kind, last: Value| {
+            let mut row = vec![Value::text("x  "); 5];
+            row.push(last);
+            table().entry_of(&index(kind), &row, b"\x03\0\0\0\x07row").unwrap()
+        };
+        let unique = b"\x03\0\0\0\x08\0x\0\0\x80\0\0\0\0\0\0\x01";
+        assert_eq!(entry(IndexKind::Unique, Value::Integer(1)), unique[..]);
+        assert_eq!(entry(IndexKind::Plain, Value::Integer(1)), [&unique[..], b"row"].concat());
+        assert_eq!(entry(IndexKind::Unique, Value::Null), b"\x03\0\0\0\x08\0x\0\x01row"[..]);
+        assert_eq!(index::entry_value(b"\x03\0\0\0\x07row"), b"row");
+        assert_eq!(key::index_name("dev", "i"), "\0\x03dev\0i");
+    }
+
+    #[test]
     fn the_other_keys_keep_their_bytes() {
         assert_eq!(key::LAST_ID, [0]);
         assert_eq!(key::definition("postgres", "t"), "\x01t");
@@ -204,6 +227,10 @@ mod tests {
         assert_eq!(key::definition("dev", "t"), "\0\x02dev\0t");
         assert_eq!(key::dropped(258), [2, 0, 0, 1, 2]);
         assert_eq!(key::dropped_id(&[2, 0, 0, 1, 2]), Some(258));
+    }
+
+    fn index(kind: IndexKind) -> Index {
+        Index { id: 8, name: "i".to_owned(), columns: vec![3, 5], kind }
     }
 
     fn table() -> Table {
@@ -221,7 +248,7 @@ mod tests {
             column("e", DataType::Timestamp),
             column("f", DataType::Integer),
         ];
-        let mut table = Table { id: 7, name: "t".to_owned(), columns, key: Vec::new() };
+        let mut table = Table { id: 7, name: "t".to_owned(), columns, ..Table::default() };
         table.set_key(&["b".to_owned(), "a".to_owned()]).unwrap();
         table
     }

@@ -15,7 +15,7 @@ use crate::clock::{self, Past};
 use crate::error::{Code, Error, Result};
 use crate::memory::Reservation;
 use crate::node::Node;
-use crate::table::{Table, key, undefined_table};
+use crate::table::{Index, Table, key, undefined_table};
 
 /// Dropping it rolls back.
 pub(crate) struct Transaction {
@@ -142,10 +142,37 @@ impl Transaction {
         }
     }
 
-    /// Stores `table` under a new id, and so without rows.
+    /// Returns the name of the table that has the index `name`. The commit fails, at every level,
+    /// if another transaction creates or drops such an index.
+    pub(crate) async fn find_index(&mut self, name: &str) -> Result<Option<String>> {
+        let key = key::index_name(&self.database, name);
+        self.keys.validate(&key)?;
+        let stored = self.keys.get(key).await;
+        Ok(self.check_read(stored)?.map(|table| String::from_utf8_lossy(&table).into_owned()))
+    }
+
+    /// Stores `table` and its indexes under new ids, and so without rows.
     pub(crate) async fn create_table(&mut self, mut table: Table) -> Result<Arc<Table>> {
-        table.id = take_table_id(&self.node).await?;
-        self.new_ids.insert(table.id);
+        table.id = self.take_id().await?;
+        for index in &mut table.indexes {
+            self.create_index(&table.name, index).await?;
+        }
+        self.store_table(table)
+    }
+
+    /// Gives `index` a new id. The caller stores its entries, and the definition of `table`.
+    pub(crate) async fn create_index(&mut self, table: &str, index: &mut Index) -> Result<()> {
+        index.id = self.take_id().await?;
+        self.put(&key::index_name(&self.database, &index.name), table.as_bytes())
+    }
+
+    /// The caller stores the definition without `index`.
+    pub(crate) fn drop_index(&mut self, index: &Index) -> Result<()> {
+        self.delete(&key::index_name(&self.database, &index.name))?;
+        self.put(&key::dropped(index.id).into(), &[])
+    }
+
+    pub(crate) fn store_table(&mut self, table: Table) -> Result<Arc<Table>> {
         self.put(&self.definition_key(&table.name), &table.encode())?;
         let table = Arc::new(table);
         self.tables.insert(table.name.clone(), Some(Arc::clone(&table)));
@@ -170,18 +197,21 @@ impl Transaction {
     }
 
     /// Reads `rows` in one round trip, so that [`get`](Self::get) needs none for them.
-    pub(crate) async fn fetch(&mut self, table: &Table, rows: &[Bytes]) -> Result<()> {
-        if self.is_new(table) || rows.iter().all(|key| self.fetched.contains_key(key)) {
+    pub(crate) async fn fetch(&mut self, mut rows: Vec<Bytes>) -> Result<()> {
+        rows.retain(|key| key::owner(key).is_none_or(|id| !self.is_new(id)));
+        if rows.iter().all(|key| self.fetched.contains_key(key)) {
             return Ok(());
         }
-        let values = self.keys.get_many(rows).await;
-        self.keep_fetched(rows, self.check_read(values)?)
+        let values = self.keys.get_many(&rows).await;
+        self.keep_fetched(&rows, self.check_read(values)?)
     }
 
-    pub(crate) async fn get(&mut self, table: &Table, key: &Bytes) -> Result<Option<Bytes>> {
+    /// Returns a row, or the value of an entry.
+    pub(crate) async fn get(&mut self, key: &Bytes) -> Result<Option<Bytes>> {
         if let Some(value) = self.fetched.get(key) {
             return Ok(value.clone());
         }
+        let table = key::owner(key).expect("rows and entries begin with an id");
         if self.is_new(table) && !self.keys.has_put(key) {
             return Ok(None);
         }
@@ -246,9 +276,15 @@ impl Transaction {
         keys
     }
 
-    /// Returns whether this transaction has created or truncated `table`.
-    pub(crate) fn is_new(&self, table: &Table) -> bool {
-        self.new_ids.contains(&table.id)
+    /// Returns whether this transaction has created or truncated the table or the index `id`.
+    pub(crate) fn is_new(&self, id: u32) -> bool {
+        self.new_ids.contains(&id)
+    }
+
+    async fn take_id(&mut self) -> Result<u32> {
+        let id = take_table_id(&self.node).await?;
+        self.new_ids.insert(id);
+        Ok(id)
     }
 
     fn definition_key(&self, name: &str) -> Bytes {
@@ -258,7 +294,13 @@ impl Transaction {
     /// Leaves the rows to the collector, because older snapshots still read them.
     fn remove_table(&mut self, database: &str, table: &Table) -> Result<()> {
         self.delete(&key::definition(database, &table.name))?;
-        self.put(&key::dropped(table.id).into(), &[])
+        for index in &table.indexes {
+            self.delete(&key::index_name(database, &index.name))?;
+        }
+        for id in table.ids() {
+            self.put(&key::dropped(id).into(), &[])?;
+        }
+        Ok(())
     }
 
     fn keep_fetched(&mut self, rows: &[Bytes], values: Vec<Option<Bytes>>) -> Result<()> {

@@ -59,6 +59,29 @@ async fn the_rows_of_dropped_and_truncated_tables_are_removed() {
     assert_eq!(insist(cluster.address(1), "SELECT i FROM truncated").await.value(), Some("7"));
 }
 
+#[tokio::test]
+async fn the_entries_of_dropped_indexes_are_removed() {
+    let (mut cluster, config) = start_with_config().await;
+    let mut session = connect(&cluster, 1).await;
+    for name in ["dropped", "kept"] {
+        session
+            .run(&format!("CREATE TABLE {name} (i int UNIQUE); CREATE INDEX ON {name} (i)"))
+            .await;
+        session.run(&format!("INSERT INTO {name} VALUES {}", values(0..10))).await;
+    }
+    session.run("DROP TABLE dropped; DROP INDEX kept_i_idx").await;
+
+    eventually(async || {
+        cluster.start(1, ARGUMENTS).unwrap();
+        insist(cluster.address(1), "SHOW TABLES").await;
+        sleep(Duration::from_secs(3)).await;
+        cluster.stop(1);
+        // The rows of `kept`, and the entries of its constraint.
+        (count_keys(&config).await == 20).then_some(())
+    })
+    .await;
+}
+
 /// Starts one node, and returns the settings with which a test can open its directory.
 pub(crate) async fn start_with_config() -> (Cluster, Config) {
     let ports = Ports::reserve(2).unwrap();

@@ -6,6 +6,7 @@ mod copy;
 mod databases;
 mod faults;
 mod history;
+mod indexes;
 mod isolation;
 mod kit;
 mod limits;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::indexes::{add_unique, create_index, drop_index, duplicate_relation, find_relation};
 use super::scan::Scan;
 use super::{Outcome, Writer};
 use crate::error::{Code, Result};
@@ -23,6 +24,17 @@ pub(crate) async fn define(transaction: &mut Transaction, it: &Definition) -> Re
                     Some(table) => transaction.drop_table(&table)?,
                     None if *if_exists => outcome.skip(Code::Notice.error(missing)),
                     None => return Err(Code::UndefinedTable.error(missing)),
+                }
+            }
+        }
+        Definition::CreateIndex(create) => create_index(transaction, create, &mut outcome).await?,
+        Definition::DropIndex { names, if_exists } => {
+            for name in distinct(names) {
+                match drop_index(transaction, name).await {
+                    Err(error) if *if_exists && error.code == Code::UndefinedObject => {
+                        outcome.skip(Code::Notice.error(error.message));
+                    }
+                    result => result?,
                 }
             }
         }
@@ -55,19 +67,17 @@ async fn create_table(
     create: &CreateTable,
     outcome: &mut Outcome,
 ) -> Result<()> {
-    let CreateTable { name, if_not_exists, columns, primary_keys } = create;
-    transaction.pin_definition(name)?;
-    let exists = transaction.find_table(name, &[]).await?.is_some();
-    let duplicate = format!("relation \"{name}\" already exists");
+    let CreateTable { name, if_not_exists, columns, primary_keys, uniques } = create;
+    let exists = find_relation(transaction, name).await?.is_some();
     if exists && *if_not_exists {
-        outcome.skip(Code::DuplicateTable.error(duplicate));
+        outcome.skip(duplicate_relation(name));
         return Ok(());
     }
     if columns.len() > COLUMNS_MAX {
         let message = format!("tables can have at most {COLUMNS_MAX} columns");
         return Err(Code::TooManyColumns.error(message));
     }
-    let mut table = Table { id: 0, name: name.clone(), columns: columns.clone(), key: Vec::new() };
+    let mut table = Table { name: name.clone(), columns: columns.clone(), ..Table::default() };
     for key in primary_keys {
         if !table.key.is_empty() {
             return Err(table.second_key());
@@ -81,11 +91,15 @@ async fn create_table(
         }
     }
     if exists {
-        return Err(Code::DuplicateTable.error(duplicate));
+        return Err(duplicate_relation(name));
     }
     for column in columns {
         default_of(column)?;
     }
+    for unique in uniques {
+        add_unique(transaction, &mut table, unique).await?;
+    }
+
     transaction.pin_database().await?;
     transaction.create_table(table).await?;
     Ok(())

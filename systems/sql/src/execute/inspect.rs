@@ -9,9 +9,9 @@ use super::write::valid_key;
 use super::{Outcome, ResultSet};
 use crate::error::{Code, Result};
 use crate::node::Node;
-use crate::plan::{Field, Insertion, Selection, Span, Task};
+use crate::plan::{Field, Insertion, Search, Selection, Span, Task};
 use crate::protocol::Formats;
-use crate::table::{Table, key};
+use crate::table::{Index, Table, key};
 use crate::transaction::Transaction;
 use crate::value::{DataType, Value};
 
@@ -75,9 +75,17 @@ pub(crate) async fn explain(node: &Node, task: &Task, formats: &Formats) -> Resu
     if let Task::Insert(insertion) = task {
         lines.push(format!("write {}", insertion.table.name));
         lines.extend(places(&insertion.table, &new_keys(insertion), &ranges));
+        for index in &insertion.table.indexes {
+            lines.push(format!("write index {}", index.name));
+            lines.extend(places(&insertion.table, &new_entries(insertion, index), &ranges));
+        }
     }
     if let Some(search) = task.search() {
-        lines.push(format!("read {}", search.table.name));
+        let Search { table, index, .. } = search;
+        lines.push(match index {
+            Some(index) => format!("read {} by index {}", table.name, table.indexes[*index].name),
+            None => format!("read {}", table.name),
+        });
         lines.extend(places(&search.table, &search.spans, &ranges));
     }
     let mut rows = ResultSet::new(explain_fields(), formats, &node.memory);
@@ -108,6 +116,23 @@ fn new_keys(insertion: &Insertion) -> Vec<Span> {
     keys.take(SPANS_MAX + 1).map(Span::Key).collect()
 }
 
+fn new_entries(insertion: &Insertion, index: &Index) -> Vec<Span> {
+    let table = &insertion.table;
+    let entry = |values: &Vec<Value>| {
+        let row = insertion.complete(values);
+        match valid_key(table, &row) {
+            Some(key) => table.entry_of(index, &row, &key).ok(),
+            None => table.unique_entry_of(index, &row).ok()?,
+        }
+    };
+    let entries: Option<Vec<Bytes>> =
+        insertion.rows.iter().take(SPANS_MAX + 1).map(entry).collect();
+    match entries {
+        Some(entries) => entries.into_iter().map(Span::Key).collect(),
+        None => vec![Span::Range(key::span(&key::rows(index.id)))],
+    }
+}
+
 fn places(table: &Table, spans: &[Span], ranges: &[RangeInfo]) -> Vec<String> {
     let mut lines = Vec::new();
     for span in spans.iter().take(SPANS_MAX) {
@@ -134,10 +159,13 @@ fn places(table: &Table, spans: &[Span], ranges: &[RangeInfo]) -> Vec<String> {
 fn describe_span(table: &Table, keys: &KeyRange) -> String {
     let start = table.describe_key(&keys.start);
     match &keys.end {
-        Some(end) if end.starts_with(&key::rows(table.id)) => {
+        Some(end) if key::owner(end) == key::owner(&keys.start) => {
             format!("from {start} until {}", table.describe_key(end))
         }
-        _ => format!("from {start} to the end of the table"),
+        _ if key::owner(&keys.start) == Some(table.id) => {
+            format!("from {start} to the end of the table")
+        }
+        _ => format!("from {start} to the end of the index"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reads the rows of a search, in the order of their keys.
+//! Reads the rows of a search, in the order of their keys or of an index.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use quorate_shards::KeyRange;
 use crate::error::Result;
 use crate::expr::satisfies;
 use crate::plan::{Search, Span};
-use crate::table::Table;
+use crate::table::index::missing_row;
 use crate::transaction::{FETCH_KEYS_MAX, PAGE_KEYS_MAX, Transaction};
 use crate::value::Value;
 
@@ -19,6 +19,8 @@ pub(super) struct Scan<'a> {
     /// The key at which the first span continues. Ranges may split and move between two pages.
     resume: Option<Bytes>,
     page: VecDeque<(Bytes, Bytes)>,
+    /// The keys of the rows that the index has named, and that are not read yet.
+    named: VecDeque<Bytes>,
     page_keys: usize,
     effort_per_row: usize,
 }
@@ -37,6 +39,7 @@ impl<'a> Scan<'a> {
             spans: &search.spans,
             resume: None,
             page: VecDeque::new(),
+            named: VecDeque::new(),
             page_keys: wanted.unwrap_or(usize::MAX).clamp(1, PAGE_KEYS_MAX),
             effort_per_row: weight + search.table.columns.len(),
         }
@@ -52,22 +55,40 @@ impl<'a> Scan<'a> {
                     return Ok(Some(Found { key, row }));
                 }
             }
+            if !self.named.is_empty() {
+                self.read_named(transaction).await?;
+                continue;
+            }
+
             match self.spans.first() {
-                Some(Span::Key(_)) => self.read_keys(transaction, table).await?,
+                Some(Span::Key(_)) => self.read_keys(transaction).await?,
                 Some(Span::Range(range)) => self.read_range(transaction, range).await?,
                 None => return Ok(None),
             }
             self.page_keys = PAGE_KEYS_MAX.min(self.page_keys * 4);
+            if self.search.index.is_some() {
+                self.named = self.page.drain(..).map(|(_, value)| table.row_key(&value)).collect();
+            }
         }
     }
 
-    async fn read_keys(&mut self, transaction: &mut Transaction, table: &Table) -> Result<()> {
+    async fn read_named(&mut self, transaction: &mut Transaction) -> Result<()> {
+        let keys: Vec<Bytes> = self.named.drain(..self.named.len().min(FETCH_KEYS_MAX)).collect();
+        transaction.fetch(keys.clone()).await?;
+        for key in keys {
+            let value = transaction.get(&key).await?.ok_or_else(missing_row)?;
+            self.page.push_back((key, value));
+        }
+        Ok(())
+    }
+
+    async fn read_keys(&mut self, transaction: &mut Transaction) -> Result<()> {
         let keys = self.spans.iter().take(FETCH_KEYS_MAX).map_while(Span::key);
         let keys: Vec<Bytes> = keys.cloned().collect();
         self.spans = &self.spans[keys.len()..];
-        transaction.fetch(table, &keys).await?;
+        transaction.fetch(keys.clone()).await?;
         for key in keys {
-            if let Some(value) = transaction.get(table, &key).await? {
+            if let Some(value) = transaction.get(&key).await? {
                 self.page.push_back((key, value));
             }
         }

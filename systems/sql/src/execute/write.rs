@@ -1,4 +1,4 @@
-//! Runs `INSERT`, `UPDATE` and `DELETE`, and checks the constraints of each row.
+//! Runs `INSERT`, `UPDATE` and `DELETE`, checks the constraints of each row, and keeps the indexes.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +9,9 @@ use super::scan::{Found, Scan};
 use super::select::{hold, project};
 use crate::error::{Code, Result};
 use crate::expr::{Expr, satisfies};
-use crate::plan::{Change, Insertion, Resolution, Setter};
-use crate::table::Table;
+use crate::plan::{Arbiters, Change, Insertion, Resolution, Setter};
+use crate::table::index::{entry_value, missing_row};
+use crate::table::{Index, Table};
 use crate::transaction::{FETCH_KEYS_MAX, Transaction};
 use crate::value::{Value, check_size, row_bytes};
 
@@ -33,7 +34,7 @@ impl<'a> Writer<'a> {
         self.fetch_keys_of(&rows).await?;
         for row in rows {
             self.transaction.spend(row.len() + WRITE_EFFORT).await;
-            self.insert(row, &Resolution::Fail).await?;
+            self.insert(row, &Resolution::Fail, &Arbiters::KEY).await?;
         }
         Ok(())
     }
@@ -45,7 +46,7 @@ impl<'a> Writer<'a> {
         weight: usize,
         result: &mut ResultSet,
     ) -> Result<usize> {
-        let Insertion { resolution, returning, .. } = insertion;
+        let Insertion { resolution, arbiters, returning, .. } = insertion;
         // Without these clauses, the weight is that of the values, which are already computed.
         let evaluates = matches!(resolution, Resolution::Update { .. }) || !returning.is_empty();
         let effort = WRITE_EFFORT + if evaluates { weight } else { self.table.columns.len() };
@@ -55,7 +56,7 @@ impl<'a> Writer<'a> {
             self.fetch_keys_of(&rows).await?;
             for row in rows {
                 self.transaction.spend(effort).await;
-                if let Some(row) = self.insert(row, resolution).await? {
+                if let Some(row) = self.insert(row, resolution, arbiters).await? {
                     count += 1;
                     report(&row, returning, result)?;
                 }
@@ -72,7 +73,7 @@ impl<'a> Writer<'a> {
         result: &mut ResultSet,
     ) -> Result<usize> {
         let mut setters = change.setters.iter().flatten();
-        let moves_rows = setters.any(|setter| self.table.key.contains(&setter.column));
+        let moves_rows = setters.any(|setter| self.is_in_a_key(setter.column));
         let mut scan = Scan::new(&change.search, None, weight + WRITE_EFFORT);
         let mut count = 0;
         let mut held = Vec::new();
@@ -81,7 +82,7 @@ impl<'a> Writer<'a> {
         while let Some(found) = scan.next(self.transaction).await? {
             count += 1;
             if moves_rows {
-                // The scan would meet a row again under its new key, so it must end first.
+                // The scan would meet a row again under its new key or entry, so it must end first.
                 held_bytes += found.key.len() + row_bytes(&found.row);
                 hold(&mut memory, held_bytes)?;
                 held.push(found);
@@ -99,84 +100,170 @@ impl<'a> Writer<'a> {
         Ok(count)
     }
 
+    /// Stores the entry of `index` for the row at `key`.
+    pub(super) async fn add_entry(
+        &mut self,
+        index: &Index,
+        key: &[u8],
+        row: &[Value],
+    ) -> Result<()> {
+        let entry = self.table.entry_of(index, row, key)?;
+        if index.constrains(row) {
+            self.check_free(&entry).await?;
+        }
+        self.transaction.spend(WRITE_EFFORT).await;
+        self.transaction.put(&entry, entry_value(key))
+    }
+
     /// Returns the row that was written, if any.
-    async fn insert(&mut self, row: Vec<Value>, on: &Resolution) -> Result<Option<Vec<Value>>> {
+    async fn insert(
+        &mut self,
+        row: Vec<Value>,
+        on: &Resolution,
+        arbiters: &Arbiters,
+    ) -> Result<Option<Vec<Value>>> {
         let table = self.table;
         table.check_not_null(&row)?;
-        if table.key.is_empty() {
-            let key = self.transaction.hidden_key(table);
-            self.transaction.put(&key, &table.encode_row(&row)?)?;
-            return Ok(Some(row));
-        }
-        let key = table.key_of(&row)?;
-        let row = match (self.transaction.get(table, &key).await?, on) {
+        let key = if table.key.is_empty() {
+            self.transaction.hidden_key(table)
+        } else {
+            table.key_of(&row)?
+        };
+
+        let new = match (self.find_rival(&key, &row, arbiters).await?, on) {
             (None, _) => {
-                self.transaction.put(&key, &table.encode_row(&row)?)?;
-                row
+                if !arbiters.has_key && !table.key.is_empty() {
+                    self.check_free(&key).await?;
+                }
+                self.add(&key, &row).await?;
+                Found { key, row }
             }
             (Some(_), Resolution::Fail) => return Err(table.duplicate_key(&key)),
             (Some(_), Resolution::Skip) => return Ok(None),
-            (Some(stored), Resolution::Update { setters, conditions }) => {
+            (Some(key), Resolution::Update { setters, conditions }) => {
                 if self.written.contains(&key) {
                     let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
                     return Err(Code::CardinalityViolation.error(message));
                 }
-                let both = [table.decode_row(&key, &stored)?, row].concat();
+                let stored = self.transaction.get(&key).await?.ok_or_else(missing_row)?;
+                let old = Found { row: table.decode_row(&key, &stored)?, key };
+                let both = [old.row.clone(), row].concat();
                 if !satisfies(&both, conditions)? {
                     return Ok(None);
                 }
-                let updated = self.updated(&both, setters)?;
-                self.replace(&key, &updated).await?;
-                updated
+                let row = self.updated(&both, setters)?;
+                Found { key: self.replace(&old, &row).await?, row }
             }
         };
+
         if matches!(on, Resolution::Update { .. }) {
-            self.written.insert(table.key_of(&row)?);
+            self.written.insert(new.key);
         }
-        Ok(Some(row))
+        Ok(Some(new.row))
+    }
+
+    /// Returns the key of a stored row that equals `row` in one of the `arbiters`.
+    async fn find_rival(
+        &mut self,
+        key: &Bytes,
+        row: &[Value],
+        arbiters: &Arbiters,
+    ) -> Result<Option<Bytes>> {
+        let table = self.table;
+        if arbiters.has_key && !table.key.is_empty() && self.transaction.get(key).await?.is_some() {
+            return Ok(Some(key.clone()));
+        }
+        for position in &arbiters.indexes {
+            if let Some(entry) = table.unique_entry_of(&table.indexes[*position], row)?
+                && let Some(value) = self.transaction.get(&entry).await?
+            {
+                return Ok(Some(table.row_key(&value)));
+            }
+        }
+        Ok(None)
     }
 
     async fn change(&mut self, old: Found, change: &Change, result: &mut ResultSet) -> Result<()> {
         let Some(setters) = &change.setters else {
-            self.transaction.delete(&old.key)?;
+            self.remove(&old)?;
             return report(&old.row, &change.returning, result);
         };
         let row = self.updated(&old.row, setters)?;
-        self.replace(&old.key, &row).await?;
+        self.replace(&old, &row).await?;
         report(&row, &change.returning, result)
     }
 
-    /// As in PostgreSQL, a new key must be free at once, and not only at the end of the statement.
-    async fn replace(&mut self, old_key: &Bytes, row: &[Value]) -> Result<()> {
+    /// Stores a row whose key is free.
+    async fn add(&mut self, key: &Bytes, row: &[Value]) -> Result<()> {
+        self.transaction.put(key, &self.table.encode_row(row)?)?;
+        for index in &self.table.indexes {
+            self.add_entry(index, key, row).await?;
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, old: &Found) -> Result<()> {
+        for index in &self.table.indexes {
+            self.transaction.delete(&self.table.entry_of(index, &old.row, &old.key)?)?;
+        }
+        self.transaction.delete(&old.key)
+    }
+
+    /// Returns the new key. As in PostgreSQL, that key and each new unique value must be free at
+    /// once, and not only at the end of the statement.
+    async fn replace(&mut self, old: &Found, row: &[Value]) -> Result<Bytes> {
         let table = self.table;
         table.check_not_null(row)?;
-        let key = if table.key.is_empty() { old_key.clone() } else { table.key_of(row)? };
-        if key != old_key {
-            if self.transaction.get(table, &key).await?.is_some() {
-                return Err(table.duplicate_key(&key));
-            }
-            self.transaction.delete(old_key)?;
+        let key = if table.key.is_empty() { old.key.clone() } else { table.key_of(row)? };
+        if key != old.key {
+            self.check_free(&key).await?;
+            self.transaction.delete(&old.key)?;
         }
-        self.transaction.put(&key, &table.encode_row(row)?)
+        self.transaction.put(&key, &table.encode_row(row)?)?;
+
+        for index in &table.indexes {
+            let old_entry = table.entry_of(index, &old.row, &old.key)?;
+            if key != old.key || table.entry_of(index, row, &key)? != old_entry {
+                self.transaction.delete(&old_entry)?;
+                self.add_entry(index, &key, row).await?;
+            }
+        }
+        Ok(key)
+    }
+
+    /// Fails if a row or an entry is stored at `key`.
+    async fn check_free(&mut self, key: &Bytes) -> Result<()> {
+        match self.transaction.get(key).await? {
+            Some(_) => Err(self.table.duplicate_key(key)),
+            None => Ok(()),
+        }
     }
 
     async fn fetch_keys_of(&mut self, rows: &[Vec<Value>]) -> Result<()> {
-        if self.transaction.is_new(self.table) {
+        if self.transaction.is_new(self.table.id) {
             return Ok(());
         }
-        let keys: Vec<Bytes> = rows.iter().filter_map(|row| valid_key(self.table, row)).collect();
-        self.transaction.fetch(self.table, &keys).await
+        let keys = rows.iter().flat_map(|row| unique_keys(self.table, row)).collect();
+        self.transaction.fetch(keys).await
     }
 
     /// Errors are left to the turn of their row.
     async fn fetch_new_keys(&mut self, batch: &[Found], change: &Change) -> Result<()> {
         let setters = change.setters.as_deref().unwrap_or_default();
-        let new_key = |old: &Found| {
-            let row = self.updated(&old.row, setters).ok()?;
-            valid_key(self.table, &row).filter(|key| *key != old.key)
-        };
-        let keys: Vec<Bytes> = batch.iter().filter_map(new_key).collect();
-        self.transaction.fetch(self.table, &keys).await
+        let mut keys = Vec::new();
+        for old in batch {
+            let Ok(row) = self.updated(&old.row, setters) else { continue };
+            let old_keys = unique_keys(self.table, &old.row);
+            keys.extend(
+                unique_keys(self.table, &row).into_iter().filter(|it| !old_keys.contains(it)),
+            );
+        }
+        self.transaction.fetch(keys).await
+    }
+
+    fn is_in_a_key(&self, column: usize) -> bool {
+        let is_indexed = self.table.indexes.iter().any(|index| index.columns.contains(&column));
+        is_indexed || self.table.key.contains(&column)
     }
 
     /// Returns the row with which `input` begins, after the `setters`.
@@ -192,6 +279,12 @@ impl<'a> Writer<'a> {
         }
         Ok(row)
     }
+}
+
+/// Returns the keys that must be free before `row` is stored: its own, and its unique entries.
+pub(super) fn unique_keys(table: &Table, row: &[Value]) -> Vec<Bytes> {
+    let entries = table.indexes.iter().filter_map(|it| table.unique_entry_of(it, row).ok()?);
+    valid_key(table, row).into_iter().chain(entries).collect()
 }
 
 /// Returns the primary key of a row that may be inserted.

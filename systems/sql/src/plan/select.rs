@@ -172,7 +172,10 @@ impl Select {
         for output in &mut outputs {
             extract_aggregates(output, &mut aggregates);
         }
-        let is_in_key_order = table.is_some_and(|table| self.follows_key(table, &outputs));
+        let is_in_key_order = matches!(
+            &input,
+            Input::Table(Search { table, index: None, .. }) if self.follows_key(table, &outputs)
+        );
         Ok(Selection {
             input,
             aggregates: self.is_aggregate.then_some(aggregates),

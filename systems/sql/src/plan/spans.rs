@@ -1,4 +1,4 @@
-//! Turns conditions on the primary key into spans of keys.
+//! Turns conditions on the primary key, or on an index, into spans of keys.
 //!
 //! The spans may hold more rows than the conditions accept, because each row is tested again.
 
@@ -9,13 +9,15 @@ use quorate_shards::KeyRange;
 
 use crate::expr::{Expr, Operator};
 use crate::sql::Comparison;
-use crate::table::{Table, key};
+use crate::table::{Index, Table, index, key};
 use crate::value::{Category, DataType, Value};
 
 /// The rows that a statement reads.
 #[derive(Debug)]
 pub(crate) struct Search {
     pub(crate) table: Arc<Table>,
+    /// The position of the index whose entries the spans hold. Without one, they hold rows.
+    pub(crate) index: Option<usize>,
     /// Ascending and disjoint.
     pub(crate) spans: Vec<Span>,
     pub(crate) conditions: Vec<Expr>,
@@ -29,14 +31,27 @@ pub(crate) enum Span {
 
 impl Search {
     pub(crate) fn new(table: &Arc<Table>, conditions: Vec<Expr>) -> Self {
+        let table = Arc::clone(table);
         // Folding leaves a constant only if it is false or null.
-        let spans = if conditions.iter().any(|condition| condition.constant().is_some()) {
-            Vec::new()
-        } else {
-            let whole = || vec![Span::Range(key::span(&key::rows(table.id)))];
-            spans(table, &conditions).unwrap_or_else(whole)
-        };
-        Self { table: Arc::clone(table), spans, conditions }
+        if conditions.iter().any(|condition| condition.constant().is_some()) {
+            return Self { table, index: None, spans: Vec::new(), conditions };
+        }
+
+        let mut best = narrow(&table, None, &conditions).unwrap_or_else(|| Access {
+            spans: vec![Span::Range(key::span(&key::rows(table.id)))],
+            narrowed_columns: 0,
+        });
+        let mut index = None;
+        for (position, candidate) in table.indexes.iter().enumerate() {
+            // An index costs a second read, so the primary key wins a tie.
+            if let Some(access) = narrow(&table, Some(candidate), &conditions)
+                && access.rank() > best.rank()
+            {
+                best = access;
+                index = Some(position);
+            }
+        }
+        Self { table, index, spans: best.spans, conditions }
     }
 }
 
@@ -49,25 +64,56 @@ impl Span {
     }
 }
 
+/// One way to find the rows of a search.
+struct Access {
+    spans: Vec<Span>,
+    narrowed_columns: usize,
+}
+
+impl Access {
+    /// There are no statistics. Single keys are best, and otherwise more columns are better.
+    fn rank(&self) -> usize {
+        let has_ranges = self.spans.iter().any(|span| span.key().is_none());
+        if has_ranges { self.narrowed_columns } else { usize::MAX }
+    }
+}
+
 /// Each column that has only single values extends the prefixes. The first other one ends them.
-/// Returns `None` if the conditions do not narrow the table, or a bound would be too long.
-fn spans(table: &Table, conditions: &[Expr]) -> Option<Vec<Span>> {
-    let mut prefixes = vec![key::rows(table.id)];
-    for position in &table.key {
-        let column =
-            KeyColumn { position: *position, data_type: table.columns[*position].data_type };
-        let mut intervals = column.all_of(conditions);
-        if prefixes.len() > 1 && prefixes.len().saturating_mul(intervals.len()) > COMBINATIONS_MAX {
-            intervals = vec![Interval::ALL];
+/// Returns `None` if there is no key to narrow, or a bound would be too long.
+fn narrow(table: &Table, index: Option<&Index>, conditions: &[Expr]) -> Option<Access> {
+    let columns = index.map_or(&table.key, |index| &index.columns);
+    let mut prefixes = vec![key::rows(index.map_or(table.id, |index| index.id))];
+    let whole =
+        |prefixes: &[Vec<u8>]| prefixes.iter().map(|it| Span::Range(key::span(it))).collect();
+    for (earlier, position) in columns.iter().enumerate() {
+        let column = KeyColumn { position: *position, data_type: table.type_of(*position) };
+        let intervals = column.all_of(conditions);
+        let is_too_many =
+            prefixes.len() > 1 && prefixes.len().saturating_mul(intervals.len()) > COMBINATIONS_MAX;
+        if is_too_many || intervals == [Interval::ALL] {
+            return Some(Access { spans: whole(&prefixes), narrowed_columns: earlier });
+        }
+
+        // No condition that narrows a column is true for null.
+        if index.is_some() {
+            for prefix in &mut prefixes {
+                prefix.push(index::PRESENT);
+            }
         }
         let pairs = prefixes.iter().flat_map(|prefix| intervals.iter().map(move |it| (prefix, it)));
         if !intervals.iter().all(Interval::is_single_value) {
-            return pairs.map(|(prefix, interval)| interval.span(prefix)).collect();
+            let spans = pairs.map(|(prefix, it)| it.span(prefix)).collect::<Option<_>>()?;
+            return Some(Access { spans, narrowed_columns: earlier + 1 });
         }
         prefixes = pairs.map(|(prefix, it)| it.start.bound(prefix)).collect::<Option<_>>()?;
     }
-    let keys = prefixes.into_iter().map(|key| Span::Key(key.into()));
-    (!table.key.is_empty()).then(|| keys.collect())
+
+    let spans = if index.is_none_or(Index::is_unique) {
+        prefixes.into_iter().map(|key| Span::Key(key.into())).collect()
+    } else {
+        whole(&prefixes)
+    };
+    (!columns.is_empty()).then_some(Access { spans, narrowed_columns: columns.len() })
 }
 
 struct KeyColumn {

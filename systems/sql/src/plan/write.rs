@@ -24,7 +24,8 @@ pub(super) struct Insert {
 
 #[derive(Debug)]
 struct OnConflict {
-    names_other_columns: bool,
+    /// `None` if no key has the named columns.
+    arbiters: Option<Arbiters>,
     setters: Vec<Setter>,
     filter: Option<Expr>,
 }
@@ -51,8 +52,17 @@ pub(crate) struct Insertion {
     pub(crate) template: Vec<Value>,
     pub(crate) columns: Vec<usize>,
     pub(crate) rows: Vec<Vec<Value>>,
+    pub(crate) arbiters: Arbiters,
     pub(crate) resolution: Resolution,
     pub(crate) returning: Vec<Expr>,
+}
+
+/// The keys to which a [`Resolution`] applies. A duplicate in any other key is an error.
+#[derive(Clone, Debug)]
+pub(crate) struct Arbiters {
+    pub(crate) has_key: bool,
+    /// Positions among the indexes of the table.
+    pub(crate) indexes: Vec<usize>,
 }
 
 /// The effect of a row whose key exists.
@@ -140,7 +150,7 @@ impl Binder {
         }
         let named = columns.iter().map(|name| table.position(name));
         let named = named.collect::<Result<BTreeSet<usize>>>()?;
-        let names_other_columns = !named.is_empty() && named != table.key.iter().copied().collect();
+        let arbiters = Arbiters::of(table, &named);
         if !assignments.is_empty() && self.scopes[0].name == "excluded" {
             return Err(Code::DuplicateAlias.error("give the table \"excluded\" an alias"));
         }
@@ -148,7 +158,7 @@ impl Binder {
         let setters = self.setters(assignments, table)?;
         let filter = self.filter(filter.as_ref())?;
         self.scopes.pop();
-        Ok(OnConflict { names_other_columns, setters, filter })
+        Ok(OnConflict { arbiters, setters, filter })
     }
 
     /// Returns the setters in the order of their columns.
@@ -230,13 +240,30 @@ impl Insert {
         for row in &self.rows {
             rows.push(row.iter().map(|value| folder.value(value)).collect::<Result<_>>()?);
         }
-        if self.on_conflict.as_ref().is_some_and(|clause| clause.names_other_columns) {
-            let message = "the columns of ON CONFLICT are not those of the primary key";
+        let arbiters =
+            self.on_conflict.as_ref().map_or(Some(Arbiters::KEY), |it| it.arbiters.clone());
+        let Some(arbiters) = arbiters else {
+            let message = "no primary key or unique index has the columns of ON CONFLICT";
             return Err(Code::InvalidColumnReference.error(message));
-        }
+        };
         let table = Arc::clone(&self.table);
         let columns = self.columns.clone();
-        Ok(Insertion { table, template, columns, rows, resolution, returning })
+        Ok(Insertion { table, template, columns, rows, arbiters, resolution, returning })
+    }
+}
+
+impl Arbiters {
+    pub(crate) const KEY: Self = Self { has_key: true, indexes: Vec::new() };
+
+    /// Returns the unique keys that have exactly the `named` columns, or all if none is named.
+    fn of(table: &Table, named: &BTreeSet<usize>) -> Option<Self> {
+        let fits =
+            |columns: &[usize]| named.is_empty() || *named == columns.iter().copied().collect();
+        let indexes = table.indexes.iter().enumerate();
+        let indexes = indexes.filter(|(_, index)| index.is_unique() && fits(&index.columns));
+        let indexes: Vec<usize> = indexes.map(|(position, _)| position).collect();
+        let has_key = fits(&table.key);
+        (has_key || !indexes.is_empty()).then_some(Self { has_key, indexes })
     }
 }
 

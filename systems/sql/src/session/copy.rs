@@ -65,7 +65,7 @@ impl Session {
         let CopyFrom { table, columns, delimiter, null, freezes } = copy;
         let transaction = self.transaction().await?;
         let table = transaction.table(table).await?;
-        let is_new = transaction.is_new(&table);
+        let is_new = transaction.is_new(table.id);
         let columns = match columns {
             Some(names) => table.positions(names)?,
             None => (0..table.columns.len()).collect(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::parser::Parser;
-use super::{ColumnDefinition, CopyFrom, CreateTable, Definition, Statement};
+use super::{ColumnDefinition, CopyFrom, CreateIndex, CreateTable, Definition, Statement, Unique};
 use crate::error::{Code, Error, Result};
 use crate::value::DataType;
 
@@ -24,6 +24,14 @@ impl Parser<'_> {
             Definition::Truncate { tables }
         } else if self.eat("alter table") {
             self.alter_table()?
+        } else if self.is_any(&["create index", "create unique index"]) {
+            Definition::CreateIndex(self.create_index()?)
+        } else if self.eat("drop index") {
+            self.refuse_keywords(&["concurrently"])?;
+            let if_exists = self.eat("if exists");
+            let names = self.list(Self::table_name)?;
+            self.eat_any(&["cascade", "restrict"]);
+            Definition::DropIndex { names, if_exists }
         } else if self.eat("create database") {
             let name = self.name()?;
             self.refuse(&["not exists"], "IF NOT EXISTS for databases")?;
@@ -64,11 +72,45 @@ impl Parser<'_> {
         Ok(table)
     }
 
+    fn create_index(&mut self) -> Result<CreateIndex> {
+        let is_unique = self.is("create unique");
+        self.eat_any(&["create index", "create unique index"]);
+        self.refuse_keywords(&["concurrently"])?;
+        let if_not_exists = self.eat("if not exists");
+        let name = if self.is("on") && !if_not_exists { None } else { Some(self.name()?) };
+        self.expect("on")?;
+        let table = self.table_name()?;
+        self.eat("using btree");
+        self.refuse(&["using"], "indexes other than btree")?;
+
+        self.expect("(")?;
+        let columns = self.list(Self::index_column)?;
+        self.expect(")")?;
+        self.refuse_keywords(&["include", "nulls", "with", "tablespace"])?;
+        self.refuse(&["where"], "partial indexes")?;
+        Ok(CreateIndex { name, if_not_exists, is_unique, table, columns })
+    }
+
+    fn index_column(&mut self) -> Result<String> {
+        self.refuse(&["("], INDEX_COLUMNS)?;
+        let name = self.name()?;
+        self.eat("asc");
+        if self.is_any(&[",", ")"]) || self.is_at_end() {
+            return Ok(name);
+        }
+        Err(Error::unsupported(INDEX_COLUMNS))
+    }
+
     fn table_element(&mut self, table: &mut CreateTable) -> Result<()> {
-        let is_constraint = self.constraint_name()?;
-        self.refuse_keywords(&["unique", "check", "foreign key", "like", "exclude using"])?;
+        let constraint = self.constraint_name()?;
+        self.refuse_keywords(&["check", "foreign key", "like", "exclude using"])?;
         self.refuse(&["exclude ("], "EXCLUDE")?;
-        if is_constraint || self.is("primary") {
+        if self.eat("unique") {
+            self.refuse_unique_options()?;
+            table.uniques.push(Unique { name: constraint, columns: self.tuple(Self::name)? });
+            return self.refuse_unique_options();
+        }
+        if constraint.is_some() || self.is("primary") {
             self.expect("primary key")?;
             table.primary_keys.push(self.tuple(Self::name)?);
             return self.refuse_key_options();
@@ -91,8 +133,8 @@ impl Parser<'_> {
     ) -> Result<()> {
         let mut is_nullable = false;
         loop {
-            let is_named = self.constraint_name()?;
-            self.refuse_keywords(&["unique", "check", "references", "generated"])?;
+            let constraint = self.constraint_name()?;
+            self.refuse_keywords(&["check", "references", "generated"])?;
             self.refuse_keywords(&["collate", "compression"])?;
             if self.eat("not null") {
                 column.is_required = true;
@@ -101,6 +143,9 @@ impl Parser<'_> {
             } else if self.eat("primary key") {
                 table.primary_keys.push(vec![column.name.clone()]);
                 self.refuse_key_options()?;
+            } else if self.eat("unique") {
+                table.uniques.push(Unique { name: constraint, columns: vec![column.name.clone()] });
+                self.refuse_unique_options()?;
             } else if self.eat("default") {
                 if column.default.is_some() {
                     self.defer(
@@ -111,7 +156,7 @@ impl Parser<'_> {
                 let first = self.next;
                 self.restricted_expression()?;
                 column.default = Some(self.text_since(first).to_owned());
-            } else if is_named {
+            } else if constraint.is_some() {
                 return Err(self.unexpected());
             } else if is_nullable && column.is_required {
                 let message = format!("conflicting NULL/NOT NULL for column \"{}\"", column.name);
@@ -123,18 +168,16 @@ impl Parser<'_> {
         }
     }
 
-    /// Skips the name of a constraint, to which no supported statement can refer.
-    fn constraint_name(&mut self) -> Result<bool> {
-        let is_named = self.eat("constraint");
-        if is_named {
-            self.name()?;
-        }
-        Ok(is_named)
+    fn constraint_name(&mut self) -> Result<Option<String>> {
+        if self.eat("constraint") { self.name().map(Some) } else { Ok(None) }
     }
 
     fn refuse_key_options(&self) -> Result<()> {
-        let options = ["include", "with", "using", "deferrable", "not deferrable", "initially"];
-        self.refuse(&options, "options of primary keys")
+        self.refuse(KEY_OPTIONS, "options of primary keys")
+    }
+
+    fn refuse_unique_options(&self) -> Result<()> {
+        self.refuse(&[KEY_OPTIONS, &["nulls"]].concat(), "options of UNIQUE")
     }
 
     /// Accepts `fillfactor`, which has no effect on results.
@@ -249,5 +292,10 @@ impl CopyOption {
 fn is_delimiter(text: &str) -> bool {
     matches!(text.as_bytes(), [byte] if !byte.is_ascii_alphanumeric() && !b"\\.\r\n".contains(byte))
 }
+
+const KEY_OPTIONS: &[&str] =
+    &["include", "with", "using", "deferrable", "not deferrable", "initially"];
+
+const INDEX_COLUMNS: &str = "indexes on anything but ascending columns";
 
 const OTHER_ALTERATIONS: &str = "ALTER TABLE, except for ADD PRIMARY KEY";

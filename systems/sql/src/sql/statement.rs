@@ -35,6 +35,8 @@ pub(crate) enum Definition {
     Drop { tables: Vec<String>, if_exists: bool },
     Truncate { tables: Vec<String> },
     AddPrimaryKey { table: String, columns: Vec<String> },
+    CreateIndex(CreateIndex),
+    DropIndex { names: Vec<String>, if_exists: bool },
     CreateDatabase { name: String },
     DropDatabase { name: String, if_exists: bool },
 }
@@ -46,6 +48,23 @@ pub(crate) struct CreateTable {
     pub(crate) columns: Vec<ColumnDefinition>,
     /// More than one is an error.
     pub(crate) primary_keys: Vec<Vec<String>>,
+    pub(crate) uniques: Vec<Unique>,
+}
+
+/// The constraint `UNIQUE`.
+#[derive(Debug)]
+pub(crate) struct Unique {
+    pub(crate) name: Option<String>,
+    pub(crate) columns: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct CreateIndex {
+    pub(crate) name: Option<String>,
+    pub(crate) if_not_exists: bool,
+    pub(crate) is_unique: bool,
+    pub(crate) table: String,
+    pub(crate) columns: Vec<String>,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -120,6 +139,8 @@ impl Definition {
             Self::Drop { .. } => "DROP TABLE",
             Self::Truncate { .. } => "TRUNCATE TABLE",
             Self::AddPrimaryKey { .. } => "ALTER TABLE",
+            Self::CreateIndex(_) => "CREATE INDEX",
+            Self::DropIndex { .. } => "DROP INDEX",
             Self::CreateDatabase { .. } => "CREATE DATABASE",
             Self::DropDatabase { .. } => "DROP DATABASE",
         }

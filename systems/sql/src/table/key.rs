@@ -6,9 +6,10 @@
 //! | `0`, `0` | nothing; absent if release 0.1.1 has created the first table |
 //! | `0`, `1`, database | one byte: 1 if the database exists, 2 if it was dropped |
 //! | `0`, `2`, database, `0`, name | the definition of a table in that database |
+//! | `0`, `3`, database, `0`, name | the name of the table that has this index |
 //! | `1`, name | the definition of a table in the database `postgres` |
 //! | `2`, id | nothing; the rows of this id wait for their removal |
-//! | `3`, id, primary key | a row |
+//! | `3`, id, primary key | a row, or an entry of an [index](super::index) |
 //!
 //! Keys have the order of their values. A number has 8 bytes, big-endian with the sign bit flipped.
 //! A text ends with a zero byte, which it cannot contain. No column is therefore a prefix of
@@ -19,7 +20,7 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use quorate_shards::KeyRange;
 
-use super::Table;
+use super::{Index, Table, index};
 use crate::error::{Code, Result};
 use crate::value::{Category, DataType, Value, timestamp};
 
@@ -28,9 +29,7 @@ impl Table {
     pub(crate) fn key_of(&self, row: &[Value]) -> Result<Bytes> {
         let mut key = rows(self.id);
         for position in &self.key {
-            let value = row[*position].clone();
-            let is_char = self.columns[*position].data_type.is_char();
-            put(&mut key, &if is_char { value.trimmed() } else { value });
+            put(&mut key, &self.comparable(row, *position));
             if key.len() > BYTES_MAX {
                 let message = format!("a primary key has more than {BYTES_MAX} bytes");
                 return Err(Code::LimitExceeded.error(message));
@@ -39,12 +38,27 @@ impl Table {
         Ok(key.into())
     }
 
-    /// Returns a key or a bound of this table in a form such as `/accounts/42`.
+    /// Returns the index to which `key` belongs.
+    pub(super) fn index_at(&self, key: &[u8]) -> Option<&Index> {
+        self.indexes.iter().find(|index| owner(key) == Some(index.id))
+    }
+
+    /// Returns a key or a bound of this table in a form such as `/accounts/42`, and one of its
+    /// indexes in a form such as `/accounts@by_owner/'ada'`.
     pub(crate) fn describe_key(&self, key: &[u8]) -> String {
+        let index = self.index_at(key);
         let mut text = format!("/{}", self.name);
+        if let Some(index) = index {
+            _ = write!(text, "@{}", index.name);
+        }
+
         let mut rest = key.get(PREFIX_BYTES..).unwrap_or_default();
-        for position in &self.key {
-            let data_type = self.columns[*position].data_type;
+        for position in index.map_or(&self.key, |index| &index.columns) {
+            if index.is_some() && rest.split_off_first() == Some(&index::NULL) {
+                text += "/null";
+                continue;
+            }
+            let data_type = self.type_of(*position);
             match take(&mut rest, data_type) {
                 Some(Value::Text(part)) => _ = write!(text, "/'{part}'"),
                 Some(part) => _ = write!(text, "/{}", part.to_text(data_type)),
@@ -63,7 +77,7 @@ pub(crate) fn describe<'a>(key: &'a [u8], tables: impl IntoIterator<Item = &'a T
         [0, _, names @ ..] => {
             format!("/(databases)/{}", String::from_utf8_lossy(names).replace('\0', "/"))
         }
-        _ => match tables.into_iter().find(|table| key.starts_with(&rows(table.id))) {
+        _ => match tables.into_iter().find(|table| table.ids().any(|id| owner(key) == Some(id))) {
             Some(table) => table.describe_key(key),
             None => format!("/(dropped){}", hexadecimal(&key[1..])),
         },
@@ -102,6 +116,10 @@ pub(crate) fn definition(database: &str, name: &str) -> Bytes {
     [LATER_DEFINITIONS, database.as_bytes(), &[0], name.as_bytes()].concat().into()
 }
 
+pub(crate) fn index_name(database: &str, name: &str) -> Bytes {
+    [INDEX_NAMES, database.as_bytes(), &[0], name.as_bytes()].concat().into()
+}
+
 pub(crate) fn dropped(id: u32) -> Vec<u8> {
     [&[DROPPED][..], &id.to_be_bytes()].concat()
 }
@@ -110,7 +128,12 @@ pub(crate) fn dropped_id(key: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(key.strip_prefix(&[DROPPED])?.try_into().ok()?))
 }
 
-/// Returns the prefix of all rows of a table.
+/// Returns the id of the table or the index to which `key` belongs.
+pub(crate) fn owner(key: &[u8]) -> Option<u32> {
+    Some(u32::from_be_bytes(*key.strip_prefix(&[ROWS])?.first_chunk()?))
+}
+
+/// Returns the prefix of all rows of a table, or of all entries of an index.
 pub(crate) fn rows(id: u32) -> Vec<u8> {
     [&[ROWS][..], &id.to_be_bytes()].concat()
 }
@@ -172,6 +195,7 @@ pub(crate) const LAST_ID: &[u8] = &[0];
 pub(crate) const SEPARATE_NAMES: &[u8] = &[0, 0];
 pub(crate) const DATABASES: &[u8] = &[0, 1];
 pub(crate) const LATER_DEFINITIONS: &[u8] = &[0, 2];
+const INDEX_NAMES: &[u8] = &[0, 3];
 pub(crate) const DEFINITIONS: u8 = 1;
 pub(crate) const DROPPED: u8 = 2;
 const ROWS: u8 = 3;

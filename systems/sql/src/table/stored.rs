@@ -1,0 +1,115 @@
+//! The stored form of a definition.
+//!
+//! It has varints, and texts that begin with their length plus one:
+//!
+//! ```text
+//! version  id  name  column count  column..  positions of the key  addition..
+//! column:     name  type oid  length or 0  is required  default, or 0
+//! positions:  count  position..
+//! addition:   1  id  name  kind  positions        an index
+//! ```
+//!
+//! Version 1 has no additions, and is written whenever it suffices. Release 0.1.1 reads no other
+//! version, so during a rolling upgrade it refuses exactly the tables that it could not maintain.
+
+use super::varint::{put_text, put_varint, take_text, take_varint};
+use super::{Index, IndexKind, Table};
+use crate::error::{Error, Result};
+use crate::sql::ColumnDefinition;
+use crate::value::DataType;
+
+impl Table {
+    pub(crate) fn decode(mut input: &[u8]) -> Result<Self> {
+        let table = Self::take(&mut input).filter(|_| input.is_empty());
+        table.ok_or_else(|| Error::corrupted("table definition"))
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let additions = self.encode_additions();
+        let mut output = vec![if additions.is_empty() { 1 } else { 2 }];
+        put_varint(&mut output, self.id.into());
+        put_text(&mut output, Some(&self.name));
+        put_varint(&mut output, self.columns.len() as u128);
+        for column in &self.columns {
+            put_text(&mut output, Some(&column.name));
+            put_varint(&mut output, column.data_type.oid().into());
+            put_varint(&mut output, column.data_type.length().unwrap_or(0).into());
+            put_varint(&mut output, column.is_required.into());
+            put_text(&mut output, column.default.as_deref());
+        }
+        put_positions(&mut output, &self.key);
+        output.extend(additions);
+        output
+    }
+
+    fn encode_additions(&self) -> Vec<u8> {
+        let mut output = Vec::new();
+        for index in &self.indexes {
+            output.push(INDEX);
+            put_varint(&mut output, index.id.into());
+            put_text(&mut output, Some(&index.name));
+            output.push(index.kind as u8);
+            put_positions(&mut output, &index.columns);
+        }
+        output
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        let version = take_varint::<u8>(input).filter(|version| [1, 2].contains(version))?;
+        let id = take_varint(input)?;
+        let name = take_name(input)?;
+        let mut table = Self { id, name, ..Self::default() };
+        for _ in 0..take_varint::<u16>(input)? {
+            let name = take_name(input)?;
+            let data_type = DataType::from_oid(take_varint(input)?)?;
+            let length = Some(take_varint(input)?).filter(|length| *length > 0);
+            table.columns.push(ColumnDefinition {
+                name,
+                data_type: data_type.with_length(length),
+                is_required: take_varint::<u8>(input)? == 1,
+                default: take_text(input)?.map(str::to_owned),
+            });
+        }
+        table.key = take_positions(input, table.columns.len())?;
+
+        while version > 1 && !input.is_empty() {
+            table.take_addition(input)?;
+        }
+        Some(table)
+    }
+
+    fn take_addition(&mut self, input: &mut &[u8]) -> Option<()> {
+        let width = self.columns.len();
+        match take_varint(input)? {
+            INDEX => self.indexes.push(Index {
+                id: take_varint(input)?,
+                name: take_name(input)?,
+                kind: *KINDS.get(take_varint::<usize>(input)?)?,
+                columns: take_positions(input, width)?,
+            }),
+            // An addition of a later release may be a rule that this one cannot keep.
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+fn put_positions(output: &mut Vec<u8>, positions: &[usize]) {
+    put_varint(output, positions.len() as u128);
+    for position in positions {
+        put_varint(output, *position as u128);
+    }
+}
+
+fn take_positions(input: &mut &[u8], width: usize) -> Option<Vec<usize>> {
+    let count = take_varint::<u8>(input)?;
+    (0..count).map(|_| take_varint(input).filter(|position| *position < width)).collect()
+}
+
+fn take_name(input: &mut &[u8]) -> Option<String> {
+    take_text(input)?.map(str::to_owned)
+}
+
+const INDEX: u8 = 1;
+
+const KINDS: [IndexKind; 3] = [IndexKind::Plain, IndexKind::Unique, IndexKind::Constraint];
