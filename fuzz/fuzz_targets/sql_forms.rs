@@ -28,15 +28,13 @@ fuzz_target!(|input: &[u8]| {
         check_row(input, data_type);
         check_value(input, data_type);
     }
-    check_value(input, DataType::Numeric);
 });
 
 /// The first byte says where the key ends and the value begins.
 fn check_row(input: &[u8], data_type: DataType) {
     let Some((length, rest)) = input.split_first() else { return };
     let Some((primary_key, value)) = rest.split_at_checked(usize::from(*length)) else { return };
-    let name = String::new();
-    let column = ColumnDefinition { name, data_type, is_required: false, default: None };
+    let column = ColumnDefinition::new(String::new(), data_type);
     let mut table = Table { id: 1, columns: vec![column; 3], key: vec![1], ..Table::default() };
     let index = Index { id: 2, name: String::new(), columns: vec![0, 2], kind: IndexKind::Plain };
     table.indexes.push(index);
@@ -63,7 +61,14 @@ fn check_value(input: &[u8], data_type: DataType) {
     }
 }
 
-const COLUMN_TYPES: [DataType; 7] = [
+const COLUMN_TYPES: [DataType; 14] = [
+    DataType::Numeric(None),
+    DataType::Real,
+    DataType::Double,
+    DataType::Date,
+    DataType::Time,
+    DataType::Bytea,
+    DataType::Uuid,
     DataType::Bool,
     DataType::Smallint,
     DataType::Bigint,

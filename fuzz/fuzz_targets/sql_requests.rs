@@ -136,8 +136,13 @@ static TABLE: LazyLock<Arc<Table>> = LazyLock::new(|| {
     let mut table =
         Table { id: 255, name: create.name, columns: create.columns, ..Table::default() };
     table.indexes = vec![
-        Index { id: 256, name: "plain".to_owned(), columns: vec![3, 1], kind: IndexKind::Plain },
-        Index { id: 257, name: "unique".to_owned(), columns: vec![4, 5], kind: IndexKind::Unique },
+        Index { id: 256, name: "plain".to_owned(), columns: vec![6, 3, 1], kind: IndexKind::Plain },
+        Index {
+            id: 257,
+            name: "unique".to_owned(),
+            columns: vec![7, 4, 9],
+            kind: IndexKind::Unique,
+        },
     ];
     table.set_key(&create.primary_keys[0]).unwrap();
     Arc::new(table)
@@ -154,7 +159,8 @@ fn statement(text: &str) -> Statement {
 }
 
 const DEFINITION: &str = "CREATE TABLE t (i int, c char(2), v varchar(3), b bool, \
-    n bigint DEFAULT 7, s timestamp, PRIMARY KEY (i, c, v))";
+    n bigint DEFAULT 7, s timestamp, d numeric(4, 1) DEFAULT -1.5, r real DEFAULT 0.1, \
+    y date DEFAULT '2000-01-02', x bytea DEFAULT 'a', PRIMARY KEY (i, c, v))";
 const CONTENT: &str = "INSERT INTO t VALUES (1, 'a', 'a ', true, 9, '2000-01-01'), \
     (1, '', 'b', NULL, NULL, NULL), (-1, 'ab', '', false, 0, 'infinity'), \
     (255, 'b', '1', true, -1, 'epoch')";

@@ -1,13 +1,15 @@
 //! Expressions whose names and types are resolved, and their evaluation.
 
 mod aggregate;
+mod arithmetic;
 mod folder;
 
 pub(crate) use self::aggregate::{Accumulator, Aggregate, Function};
+use self::arithmetic::calculate;
 pub(crate) use self::folder::Folder;
-use crate::error::{Code, Error, Result};
+use crate::error::Result;
 use crate::sql::{Arithmetic, Comparison};
-use crate::value::{Cast, DataType, Value, check_size};
+use crate::value::{Cast, DataType, Float, Value, check_size};
 
 /// A plan has expressions with parameters. Each execution [folds](Folder) them, and only then
 /// evaluates them for rows.
@@ -111,6 +113,8 @@ impl Operator {
             (Self::Cast(cast), value) => cast.apply(value),
             (Self::Not, Value::Bool(value)) => Ok(Value::Bool(!value)),
             (Self::Negate(result), Value::Integer(number)) => result.checked(number.checked_neg()),
+            (Self::Negate(_), Value::Numeric(number)) => Ok(Value::numeric(number.negated())),
+            (Self::Negate(_), Value::Float(number)) => Ok(Value::Float(Float(-number.0))),
             (_, value) => unreachable!("the binder has refused {self:?} for {value:?}"),
         }
     }
@@ -124,15 +128,8 @@ impl Operator {
                 check_size("text", left.len() + right.len())?;
                 Ok(Value::text([left, right].concat()))
             }
-            (Self::Arithmetic(operation, result), Value::Integer(left), Value::Integer(right)) => {
-                result.checked(match operation {
-                    Arithmetic::Add => left.checked_add(right),
-                    Arithmetic::Subtract => left.checked_sub(right),
-                    Arithmetic::Multiply => left.checked_mul(right),
-                    _ if right == 0 => return Err(division_by_zero()),
-                    Arithmetic::Divide => left.checked_div(right),
-                    Arithmetic::Remainder => left.checked_rem(right),
-                })
+            (Self::Arithmetic(operation, result), left, right) => {
+                calculate(operation, &left, &right, result)
             }
             (_, left, _) => unreachable!("the binder has refused {self:?} for {left:?}"),
         }
@@ -172,8 +169,4 @@ fn find(value: &Value, sorted: &[Expr]) -> Value {
     } else {
         Value::Bool(false)
     }
-}
-
-fn division_by_zero() -> Error {
-    Code::DivisionByZero.error("division by zero")
 }

@@ -2,6 +2,7 @@
 
 mod collector;
 mod readiness;
+mod sequences;
 mod table_cache;
 
 use std::collections::BTreeMap;
@@ -35,6 +36,8 @@ pub(crate) struct Node {
     pub(crate) buffers: Buffers,
     /// The channel on which each session hears that its statement is canceled.
     pub(crate) sessions: Mutex<BTreeMap<CancelKey, watch::Sender<()>>>,
+    /// Each sequence uses the one that its id selects.
+    sequence_turns: [tokio::sync::Mutex<()>; 31],
     last_number: AtomicU64,
     secret: RandomState,
 }
@@ -56,6 +59,7 @@ impl Node {
             memory: Memory::new(memory),
             buffers: Buffers::default(),
             sessions: Mutex::default(),
+            sequence_turns: Default::default(),
             last_number: AtomicU64::new(0),
             secret: RandomState::new(),
         }

@@ -21,7 +21,7 @@ use self::binder::Binder;
 pub(crate) use self::select::{Input, Selection, SortKey};
 pub(crate) use self::spans::{Search, Span};
 pub(crate) use self::targets::Field;
-pub(crate) use self::write::{Arbiters, Change, Insertion, Resolution, Setter, default_of};
+pub(crate) use self::write::{Arbiters, Change, Draw, Insertion, Resolution, Setter, default_of};
 use crate::error::{Code, Result};
 use crate::expr::{Expr, Folder};
 use crate::sql::Query;

@@ -204,6 +204,72 @@ mod tests {
     }
 
     #[test]
+    fn serial_columns_and_later_types_have_the_second_version() {
+        let numeric = DataType::Numeric(crate::value::Precision::new(3, 1));
+        let mut table = with_one_type(numeric);
+        table.columns.pop();
+        assert_eq!(table.encode(), b"\x02\x07\x01\x01\x01\xa4\x0d\x81\x80\x0c\0\0\x01\0");
+        assert_eq!(Table::decode(&table.encode()).unwrap(), table);
+
+        table.columns[0].data_type = DataType::Integer;
+        table.columns[0].sequence = Some(9);
+        assert_eq!(table.encode(), b"\x02\x07\x01\x01\x01\x17\0\0\0\x01\0\x02\0\x09");
+        assert_eq!(Table::decode(&table.encode()).unwrap(), table);
+        assert_eq!(key::sequence(258), [4, 0, 0, 1, 2]);
+    }
+
+    #[test]
+    fn the_later_types_keep_their_bytes() {
+        let uuid = "01010101-0101-0101-0101-010101010101";
+        let forms: [(DataType, &str, &[u8], &[u8]); 7] = [
+            (DataType::Numeric(None), "12.50", b"\x03\x80\x02125\0", b"\x0612.50\x0612.50"),
+            (DataType::Numeric(None), "-0.01", b"\x01\x80\0\xce\xff", b"\x06-0.01\x06-0.01"),
+            (DataType::Double, "5e-324", b"\x80\0\0\0\0\0\0\x01", b"\x03\x03"),
+            (
+                DataType::Date,
+                "2000-01-02",
+                b"\x80\0\0\x14\x1d\xd7\x60\0",
+                b"\x81\x80\xbb\xdd\x83\x05",
+            ),
+            (DataType::Time, "00:00:00.000002", b"\x80\0\0\0\0\0\0\x02", b"\x05"),
+            (DataType::Bytea, "\\x0061", b"\0\xffa\0\x01", b"\x03\0a"),
+            (
+                DataType::Uuid,
+                uuid,
+                &[&[1; 16][..], &[0, 1]].concat(),
+                &[&[17][..], &[1; 16]].concat(),
+            ),
+        ];
+        for (data_type, text, key, value) in forms {
+            let table = with_one_type(data_type);
+            let row = vec![Value::parse(text, data_type).unwrap(); 2];
+            let key = [&key::rows(7), key].concat();
+            assert_eq!(table.key_of(&row).unwrap(), key, "{text}");
+            assert_eq!(table.encode_row(&row).unwrap(), value, "{text}");
+            for decoded in table.decode_row(&key, value).unwrap() {
+                assert_eq!(decoded.to_text(data_type), text);
+            }
+        }
+    }
+
+    #[test]
+    fn keys_have_the_order_of_their_values() {
+        let lists = [
+            (DataType::Numeric(None), "-1e999 -10 -9.5 -9 -0.01 0 1e-1000 0.1 0.11 1 9.9 10 100"),
+            (DataType::Double, "-inf -1e300 -1 -5e-324 0 5e-324 1 1.5 inf nan"),
+            (DataType::Bytea, "\\x \\x00 \\x0000 \\x0001 \\x00ff \\x01 \\xff \\xff00"),
+        ];
+        for (data_type, texts) in lists {
+            let values: Vec<_> =
+                texts.split(' ').map(|it| Value::parse(it, data_type).unwrap()).collect();
+            for pair in values.windows(2) {
+                let key = |row| with_one_type(data_type).key_of(row).unwrap().to_vec();
+                assert!(pair[0] < pair[1] && key::after(key(pair)) <= key(&pair[1..]), "{pair:?}");
+            }
+        }
+    }
+
+    #[test]
     fn an_entry_keeps_its_bytes() {
         let entry = |kind, last: Value| {
             let mut row = vec![Value::text("x  "); 5];
@@ -229,17 +295,18 @@ mod tests {
         assert_eq!(key::dropped_id(&[2, 0, 0, 1, 2]), Some(258));
     }
 
+    /// Returns a table with one column in its key, and one in its value.
+    fn with_one_type(data_type: DataType) -> Table {
+        let columns = vec![ColumnDefinition::new(String::new(), data_type); 2];
+        Table { id: 7, columns, key: vec![0], ..Table::default() }
+    }
+
     fn index(kind: IndexKind) -> Index {
         Index { id: 8, name: "i".to_owned(), columns: vec![3, 5], kind }
     }
 
     fn table() -> Table {
-        let column = |name: &str, data_type| ColumnDefinition {
-            name: name.to_owned(),
-            data_type,
-            is_required: false,
-            default: None,
-        };
+        let column = |name: &str, data_type| ColumnDefinition::new(name.to_owned(), data_type);
         let columns = vec![
             column("a", DataType::Bigint),
             column("b", DataType::Varchar(Some(9))),

@@ -151,9 +151,13 @@ impl Transaction {
         Ok(self.check_read(stored)?.map(|table| String::from_utf8_lossy(&table).into_owned()))
     }
 
-    /// Stores `table` and its indexes under new ids, and so without rows.
+    /// Stores `table` and its indexes under new ids, and so without rows. Sequences that have an id
+    /// keep it.
     pub(crate) async fn create_table(&mut self, mut table: Table) -> Result<Arc<Table>> {
         table.id = self.take_id().await?;
+        for column in table.columns.iter_mut().filter(|column| column.sequence == Some(0)) {
+            column.sequence = Some(self.take_id().await?);
+        }
         for index in &mut table.indexes {
             self.create_index(&table.name, index).await?;
         }
@@ -179,6 +183,14 @@ impl Transaction {
         Ok(table)
     }
 
+    pub(crate) fn drop_sequences(&mut self, table: &Table) -> Result<()> {
+        for id in table.columns.iter().filter_map(|column| column.sequence) {
+            self.put(&key::dropped(id).into(), &[])?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the sequences, because a table that replaces this one continues them.
     pub(crate) fn drop_table(&mut self, table: &Table) -> Result<()> {
         self.tables.insert(table.name.clone(), None);
         self.remove_table(&Arc::clone(&self.database), table)

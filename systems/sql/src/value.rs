@@ -3,13 +3,19 @@
 mod binary;
 mod cast;
 mod data_type;
+pub(crate) mod decimal;
+pub(crate) mod float;
+mod octets;
 mod text;
 pub(crate) mod timestamp;
 
 use std::sync::Arc;
 
 pub(crate) use self::cast::{Cast, Coercion};
-pub(crate) use self::data_type::{Category, DataType};
+pub(crate) use self::data_type::{Category, DataType, Precision};
+pub(crate) use self::decimal::Decimal;
+pub(crate) use self::float::Float;
+pub(crate) use self::octets::hexadecimal;
 pub(crate) use self::text::{parse_bool, utf8};
 use crate::error::{Code, Result};
 
@@ -19,11 +25,16 @@ use crate::error::{Code, Result};
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Value {
     Bool(bool),
-    /// Wide enough for each sum of `bigint`.
+    /// Fits into a `bigint`. The width lets operations check their results afterwards.
     Integer(i128),
+    Numeric(Arc<Decimal>),
+    Float(Float),
     /// A value of `char(n)` has its padding.
     Text(Arc<str>),
-    /// Microseconds since the year 2000 began in UTC.
+    /// A `bytea` or a `uuid`.
+    Bytes(Arc<[u8]>),
+    /// Microseconds since the year 2000 began in UTC. A `date` is its midnight, and a `time` counts
+    /// from midnight.
     Timestamp(i64),
     Null,
 }
@@ -31,6 +42,10 @@ pub(crate) enum Value {
 impl Value {
     pub(crate) fn text(text: impl AsRef<str>) -> Self {
         Self::Text(text.as_ref().into())
+    }
+
+    pub(crate) fn numeric(number: impl Into<Decimal>) -> Self {
+        Self::Numeric(Arc::new(number.into()))
     }
 
     pub(crate) const fn is_null(&self) -> bool {
@@ -47,9 +62,16 @@ impl Value {
 
     /// Returns an estimate of the memory that the value takes.
     pub(crate) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.content_bytes().map_or(0, |bytes| ALLOCATION_BYTES + bytes)
+    }
+
+    /// Returns the size of the content, for the types whose values differ in size.
+    pub(crate) fn content_bytes(&self) -> Option<usize> {
         match self {
-            Self::Text(text) => size_of::<Self>() + ALLOCATION_BYTES + text.len(),
-            _ => size_of::<Self>(),
+            Self::Text(text) => Some(text.len()),
+            Self::Bytes(bytes) => Some(bytes.len()),
+            Self::Numeric(number) => Some(number.bytes()),
+            _ => None,
         }
     }
 }

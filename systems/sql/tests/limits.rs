@@ -75,6 +75,9 @@ async fn results_sorts_rows_and_keys_have_limits() {
         format!("SELECT '' IN ({})", ["''::char(1000000)"; 70].join(", ")),
         format!("INSERT INTO k VALUES ('{long_key}')"),
         "INSERT INTO k VALUES ('a', 'b', 'c')".to_owned(),
+        "SELECT 1e999 * 10 AS above_the_limit".to_owned(),
+        "SELECT 1e-1000 * 0.1 AS above_the_limit".to_owned(),
+        "SELECT 1e99999999999 AS above_the_limit".to_owned(),
     ];
     for query in queries {
         assert_eq!(session.error(&query).await, "54000", "{}", &query[..30]);

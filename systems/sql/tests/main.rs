@@ -12,5 +12,6 @@ mod kit;
 mod limits;
 mod ranges;
 mod releases;
+mod sequences;
 mod statements;
 mod wire;

@@ -72,8 +72,18 @@ async fn parameters_take_their_types_from_their_places() {
 async fn values_travel_in_binary() {
     let server = Server::start().await;
     let mut session = server.connect().await;
-    let values: [(u32, &[u8], &str); 8] = [
+    let values: [(u32, &[u8], &str); 18] = [
         (16, &[1], "true"),
+        (1700, &[0, 2, 0, 0, 0, 0, 0, 3, 0, 12, 0x13, 0x88], "12.500"),
+        (1700, &[0, 1, 0xff, 0xfe, 0x40, 0, 0, 5, 0x03, 0xe8], "-0.00001"),
+        (700, &[0x3d, 0xcc, 0xcc, 0xcd], "0.1"),
+        (701, &[0xff, 0xf0, 0, 0, 0, 0, 0, 0], "-Infinity"),
+        (1082, &[0xff; 4], "1999-12-31"),
+        (1082, &[0x7f, 0xff, 0xff, 0xff], "infinity"),
+        (1083, &[0, 0, 0, 0, 0, 0, 0, 1], "00:00:00.000001"),
+        (17, &[0, 0xff], "\\\\x00ff"),
+        (17, &[], "\\\\x"),
+        (2950, &[0xab; 16], "abababab-abab-abab-abab-abababababab"),
         (21, &[0xff, 0xfe], "-2"),
         (23, &[0x80, 0, 0, 0], "-2147483648"),
         (20, &[0, 0, 0, 1, 0, 0, 0, 0], "4294967296"),
@@ -89,8 +99,12 @@ async fn values_travel_in_binary() {
         let expected = format!("1 2 D({},{text}) C(SELECT 1) Z(I)", bytes.escape_ascii());
         assert_eq!(session.sync().await, expected);
     }
-    let wrong: [(u32, &[u8], &str); 4] = [
+    let wrong: [(u32, &[u8], &str); 8] = [
         (23, &[0; 5], "22P03"),
+        (1700, &[0, 1, 0, 0, 0, 0, 0, 0, 0x27, 0x10], "22P03"),
+        (1082, &[0x80, 0, 0, 1], "22008"),
+        (1083, &[0xff; 8], "22008"),
+        (2950, &[0; 15], "08P01"),
         (23, &[0; 3], "08P01"),
         (25, &[0xff], "22021"),
         (1114, &[0x80, 0, 0, 0, 0, 0, 0, 1], "22008"),

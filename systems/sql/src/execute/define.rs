@@ -21,7 +21,10 @@ pub(crate) async fn define(transaction: &mut Transaction, it: &Definition) -> Re
                 transaction.pin_definition(name)?;
                 let missing = format!("table \"{name}\" does not exist");
                 match transaction.find_table(name, &[]).await? {
-                    Some(table) => transaction.drop_table(&table)?,
+                    Some(table) => {
+                        transaction.drop_table(&table)?;
+                        transaction.drop_sequences(&table)?;
+                    }
                     None if *if_exists => outcome.skip(Code::Notice.error(missing)),
                     None => return Err(Code::UndefinedTable.error(missing)),
                 }
@@ -46,11 +49,9 @@ pub(crate) async fn define(transaction: &mut Transaction, it: &Definition) -> Re
             }
             result => result?,
         },
-        Definition::Truncate { tables } => {
+        Definition::Truncate { tables, restarts } => {
             for name in distinct(tables) {
-                let table = transaction.table(name).await?;
-                transaction.drop_table(&table)?;
-                transaction.create_table(Table::clone(&table)).await?;
+                truncate(transaction, name, *restarts).await?;
             }
         }
         Definition::AddPrimaryKey { table, columns } => {
@@ -103,6 +104,18 @@ async fn create_table(
     transaction.pin_database().await?;
     transaction.create_table(table).await?;
     Ok(())
+}
+
+async fn truncate(transaction: &mut Transaction, name: &str, restarts: bool) -> Result<()> {
+    let mut table = Arc::unwrap_or_clone(transaction.table(name).await?);
+    transaction.drop_table(&table)?;
+    if restarts {
+        transaction.drop_sequences(&table)?;
+        for sequence in table.columns.iter_mut().filter_map(|column| column.sequence.as_mut()) {
+            *sequence = 0;
+        }
+    }
+    transaction.create_table(table).await.map(drop)
 }
 
 /// The key decides where a row is stored, so all rows move to a table with a new id.

@@ -109,7 +109,7 @@ fn steps(selection: &Selection) -> impl Iterator<Item = String> {
 
 fn new_keys(insertion: &Insertion) -> Vec<Span> {
     let table = &insertion.table;
-    if table.key.is_empty() {
+    if table.key.is_empty() || insertion.draws.iter().any(|draw| table.key.contains(&draw.column)) {
         return vec![Span::Range(key::span(&key::rows(table.id)))];
     }
     let keys = insertion.rows.iter().filter_map(|row| valid_key(table, &insertion.complete(row)));
@@ -127,7 +127,7 @@ fn new_entries(insertion: &Insertion, index: &Index) -> Vec<Span> {
     };
     let entries: Option<Vec<Bytes>> =
         insertion.rows.iter().take(SPANS_MAX + 1).map(entry).collect();
-    match entries {
+    match entries.filter(|_| insertion.draws.iter().all(|it| !index.columns.contains(&it.column))) {
         Some(entries) => entries.into_iter().map(Span::Key).collect(),
         None => vec![Span::Range(key::span(&key::rows(index.id)))],
     }

@@ -9,7 +9,7 @@ use super::scan::{Found, Scan};
 use super::select::{hold, project};
 use crate::error::{Code, Result};
 use crate::expr::{Expr, satisfies};
-use crate::plan::{Arbiters, Change, Insertion, Resolution, Setter};
+use crate::plan::{Arbiters, Change, Draw, Insertion, Resolution, Setter};
 use crate::table::index::{entry_value, missing_row};
 use crate::table::{Index, Table};
 use crate::transaction::{FETCH_KEYS_MAX, Transaction};
@@ -39,6 +39,19 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Fills the serial `column` of `rows` from its sequence.
+    pub(crate) async fn number(&self, rows: Vec<&mut Vec<Value>>, column: usize) -> Result<()> {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        // The future is large, and most statements do not need it.
+        let drawing = self.transaction.node.draw(&self.table.columns[column], rows.len());
+        for (row, number) in rows.into_iter().zip(Box::pin(drawing).await?..) {
+            row[column] = Value::Integer(number);
+        }
+        Ok(())
+    }
+
     /// Returns the number of rows that were inserted or updated.
     pub(super) async fn insert_all(
         &mut self,
@@ -51,8 +64,14 @@ impl<'a> Writer<'a> {
         let evaluates = matches!(resolution, Resolution::Update { .. }) || !returning.is_empty();
         let effort = WRITE_EFFORT + if evaluates { weight } else { self.table.columns.len() };
         let mut count = 0;
-        for batch in insertion.rows.chunks(FETCH_KEYS_MAX) {
-            let rows: Vec<_> = batch.iter().map(|values| insertion.complete(values)).collect();
+        for (number, batch) in insertion.rows.chunks(FETCH_KEYS_MAX).enumerate() {
+            let mut rows: Vec<_> = batch.iter().map(|values| insertion.complete(values)).collect();
+            let first = number * FETCH_KEYS_MAX;
+            for Draw { column, rows: drawing } in &*insertion.draws {
+                let places = rows.iter_mut().zip(first..);
+                let places = places.filter(|(_, place)| drawing.binary_search(place).is_ok());
+                self.number(places.map(|(row, _)| row).collect(), *column).await?;
+            }
             self.fetch_keys_of(&rows).await?;
             for row in rows {
                 self.transaction.spend(effort).await;
@@ -272,10 +291,8 @@ impl<'a> Writer<'a> {
         let mut text_bytes = 0;
         for Setter { column, value } in setters {
             row[*column] = value.evaluate(input)?;
-            if let Value::Text(text) = &row[*column] {
-                text_bytes += text.len();
-                check_size("row", text_bytes)?;
-            }
+            text_bytes += row[*column].content_bytes().unwrap_or(0);
+            check_size("row", text_bytes)?;
         }
         Ok(row)
     }

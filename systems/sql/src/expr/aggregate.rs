@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::Expr;
+use super::{Expr, calculate};
 use crate::error::Result;
+use crate::sql::Arithmetic;
 use crate::value::{DataType, Value};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -56,8 +57,8 @@ impl<'a> Accumulator<'a> {
         self.result = match (self.aggregate.function, &self.result, value) {
             (Function::Count, Value::Integer(count), _) => Value::Integer(count + 1),
             (_, Value::Null, first) => first,
-            (Function::Sum(result), Value::Integer(sum), Value::Integer(number)) => {
-                result.checked(sum.checked_add(number))?
+            (Function::Sum(result), sum, number) => {
+                calculate(Arithmetic::Add, sum, &number, result)?
             }
             (Function::Min, min, value) if self.comparable(&value) <= self.comparable(min) => value,
             (Function::Max, max, value) if self.comparable(&value) >= self.comparable(max) => value,

@@ -128,9 +128,7 @@ impl<'a> Folder<'a> {
     }
 
     fn constant(&mut self, value: Value) -> Result<Expr> {
-        if let Value::Text(text) = &value {
-            self.text_bytes += text.len();
-        }
+        self.text_bytes += value.content_bytes().unwrap_or(0);
         if self.text_bytes > TEXT_BYTES_MAX {
             let message = format!("the texts of a statement have more than {TEXT_BYTES_MAX} bytes");
             return Err(Code::LimitExceeded.error(message));

@@ -1,4 +1,4 @@
-//! Removes the rows of dropped and truncated tables.
+//! Removes the rows, index entries and sequences of dropped and truncated tables.
 
 use std::sync::Arc;
 
@@ -46,6 +46,7 @@ async fn remove(node: &Node, id: u32) -> Result<(), Error> {
     }
     node.transactions.destroy(key::span(&key::rows(id))).await?;
     let mut later = node.transactions.begin(Isolation::Snapshot).await?;
+    later.delete(key::sequence(id))?;
     later.delete(key::dropped(id))?;
     later.commit().await.map(drop)
 }

@@ -62,10 +62,15 @@ impl Binder {
             Form::Null => Ok(Typed::constant(Value::Null, DataType::Unknown)),
             Form::Bool(value) => Ok(Typed::constant(Value::Bool(*value), DataType::Bool)),
             Form::Integer(number) => Ok(Typed::integer(*number)),
+            Form::Decimal(text) => self.decimal(text),
             Form::String(text) => self.string(text),
             Form::Parameter(number) => self.parameter(*number),
             Form::Column { table, name } => self.column(table.as_deref(), name),
             Form::Default => Err(Code::Syntax.error("DEFAULT is not allowed in this context")),
+            Form::Now(DataType::Date) => {
+                let now = Typed { expr: Expr::Now, data_type: DataType::Timestamp };
+                Ok(Typed { expr: self.convert(now, DataType::Date)?, data_type: DataType::Date })
+            }
             Form::Now(data_type) => Ok(Typed { expr: Expr::Now, data_type: *data_type }),
             Form::Function { name, is_distinct, has_star } => {
                 self.function(name, operands, *is_distinct, *has_star)
@@ -131,9 +136,15 @@ impl Binder {
         if typed.data_type != DataType::Unknown {
             return Ok(typed);
         }
-        let data_type = to.with_length(None);
+        let data_type = to.plain();
         let expr = match typed.expr {
-            Expr::Constant(Value::Text(text)) => Expr::Constant(Value::parse(&text, data_type)?),
+            Expr::Constant(Value::Text(text)) => {
+                let value = Value::parse(&text, data_type)?;
+                // A number such as 1e999 is much larger than its text.
+                let growth = value.content_bytes().unwrap_or(0).saturating_sub(text.len());
+                self.add_weight(growth / size_of::<Expr>())?;
+                Expr::Constant(value)
+            }
             Expr::Parameter(index) => {
                 if ![DataType::Unknown, data_type].contains(&self.parameters[index]) {
                     let message =
@@ -200,6 +211,10 @@ impl Binder {
         Ok(Typed::constant(Value::Text(Arc::clone(text)), DataType::Unknown))
     }
 
+    fn decimal(&mut self, text: &str) -> Result<Typed> {
+        self.resolve(Typed::constant(Value::text(text), DataType::Unknown), DataType::Numeric(None))
+    }
+
     fn parameter(&mut self, number: u32) -> Result<Typed> {
         let count = number as usize;
         if self.accepts_more_parameters && (self.parameters.len()..=PARAMETERS_MAX).contains(&count)
@@ -240,8 +255,10 @@ impl Typed {
     }
 
     fn integer(number: i128) -> Self {
-        let fitting = [DataType::Integer, DataType::Bigint].into_iter().find(|it| it.holds(number));
-        Self::constant(Value::Integer(number), fitting.unwrap_or(DataType::Numeric))
+        match [DataType::Integer, DataType::Bigint].into_iter().find(|it| it.holds(number)) {
+            Some(fitting) => Self::constant(Value::Integer(number), fitting),
+            None => Self::constant(Value::numeric(number), DataType::Numeric(None)),
+        }
     }
 }
 

@@ -48,13 +48,16 @@ impl Binder {
     fn aggregate(&mut self, name: &str, operand: Typed, is_distinct: bool) -> Result<Typed> {
         let data_type = match (name, operand.data_type) {
             ("count", _) | ("sum", DataType::Smallint | DataType::Integer) => DataType::Bigint,
-            ("sum", DataType::Bigint | DataType::Numeric) => DataType::Numeric,
+            ("sum", DataType::Bigint | DataType::Numeric(_)) => DataType::Numeric(None),
+            ("sum", float @ (DataType::Real | DataType::Double)) => float,
             ("sum", DataType::Unknown) => {
                 return Err(Code::AmbiguousFunction.error("function sum(unknown) is not unique"));
             }
-            ("sum", _) | (_, DataType::Bool) => return Err(no_function(name, &[operand])),
+            ("sum", _) | (_, DataType::Bool | DataType::Bytea | DataType::Uuid) => {
+                return Err(no_function(name, &[operand]));
+            }
             (_, DataType::Varchar(_) | DataType::Unknown) => DataType::Text,
-            (_, other) => other.with_length(None),
+            (_, other) => other.plain(),
         };
         let function = match name {
             "count" => Function::Count,
@@ -65,13 +68,14 @@ impl Binder {
         let needs_type = function != Function::Count || is_distinct;
         let operand = if needs_type { self.resolve(operand, DataType::Text)? } else { operand };
         let is_char = operand.data_type.is_char();
-        let aggregate = Aggregate { function, operand: operand.expr, is_char, is_distinct };
+        let operand = if name == "sum" { self.convert(operand, data_type)? } else { operand.expr };
+        let aggregate = Aggregate { function, operand, is_char, is_distinct };
         Ok(Typed { expr: Expr::Aggregate(Box::new(aggregate)), data_type })
     }
 }
 
 fn no_function(name: &str, operands: &[Typed]) -> Error {
-    let types = operands.iter().map(|operand| operand.data_type.with_length(None).to_string());
+    let types = operands.iter().map(|operand| operand.data_type.plain().to_string());
     let types = types.collect::<Vec<_>>().join(", ");
     Code::UndefinedFunction.error(format!("function {name}({types}) does not exist"))
 }

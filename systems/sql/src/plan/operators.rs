@@ -23,7 +23,7 @@ impl Binder {
             Category::Unknown if is_minus => {
                 Err(Code::AmbiguousFunction.error("operator is not unique: - unknown"))
             }
-            Category::Unknown => Err(Error::unsupported("the type double precision")),
+            Category::Unknown => self.resolve(Typed { expr, data_type }, DataType::Double),
             _ => {
                 let sign = if is_minus { "-" } else { "+" };
                 let message = format!("operator does not exist: {sign} {data_type}");
@@ -35,6 +35,14 @@ impl Binder {
     pub(super) fn arithmetic(&mut self, operation: Arithmetic, of: &[Expression]) -> Result<Typed> {
         let left = self.bind(&of[0])?;
         let right = self.bind(&of[1])?;
+        if let Some(data_type) = date_arithmetic_type(operation, left.data_type, right.data_type) {
+            let operator = Operator::Arithmetic(operation, data_type);
+            return Ok(Typed {
+                expr: Expr::Call(operator, vec![left.expr, right.expr]),
+                data_type,
+            });
+        }
+
         let data_type = arithmetic_type(operation, left.data_type, right.data_type)?;
         let operands = vec![self.convert(left, data_type)?, self.convert(right, data_type)?];
         let expr = Expr::Call(Operator::Arithmetic(operation, data_type), operands);
@@ -45,6 +53,12 @@ impl Binder {
         let left = self.bind(&operands[0])?;
         let right = self.bind(&operands[1])?;
         let is_text = |it: DataType| matches!(it.category(), Category::String | Category::Unknown);
+        let types = [left.data_type, right.data_type];
+        if types.contains(&DataType::Bytea)
+            && types.iter().all(|it| it.category() != Category::String)
+        {
+            return Err(Error::unsupported("the concatenation of bytea values"));
+        }
         if !is_text(left.data_type) && !is_text(right.data_type) {
             return Err(no_operator(left.data_type, "||", right.data_type));
         }
@@ -117,7 +131,7 @@ impl Binder {
         };
         let first = operands[0].data_type;
         let keeps_length =
-            first.length().is_some() && operands.iter().all(|it| it.data_type == first);
+            first.modifier().is_some() && operands.iter().all(|it| it.data_type == first);
         let data_type = if keeps_length { first } else { common };
         let operands = operands.into_iter().map(|operand| self.convert(operand, data_type));
         let expr = Expr::Call(Operator::Coalesce, operands.collect::<Result<_>>()?);
@@ -155,13 +169,30 @@ impl Binder {
     }
 }
 
+/// Returns the type of the result, if the operation counts days.
+fn date_arithmetic_type(
+    operation: Arithmetic,
+    left: DataType,
+    right: DataType,
+) -> Option<DataType> {
+    use Arithmetic::{Add, Subtract};
+    use DataType::{Date, Integer, Smallint};
+    match (left, operation, right) {
+        (Date, Add | Subtract, Smallint | Integer) | (Smallint | Integer, Add, Date) => Some(Date),
+        (Date, Subtract, Date) => Some(Integer),
+        _ => None,
+    }
+}
+
 fn arithmetic_type(operation: Arithmetic, left: DataType, right: DataType) -> Result<DataType> {
-    use Arithmetic::{Add, Divide, Subtract};
-    use Category::{Number, String, Time, Unknown};
+    use Arithmetic::{Add, Power, Remainder, Subtract};
+    use Category::{Number, String, Time, TimeOfDay, Unknown};
     let data_type = match (left.category(), operation, right.category()) {
-        (Number, _, Number) => left.max(right),
-        (Number, _, Unknown) => left,
-        (Unknown, _, Number) => right,
+        (Number, _, Number) => operand_type(left, right),
+        (Number, _, Unknown) => left.plain(),
+        (Unknown, _, Number) => right.plain(),
+        (Unknown, Power, Unknown) => DataType::Double,
+        (TimeOfDay, ..) | (.., TimeOfDay) => return Err(Error::unsupported("the type interval")),
         (Unknown, _, Unknown) => {
             let message = format!("operator is not unique: unknown {operation} unknown");
             return Err(Code::AmbiguousFunction.error(message));
@@ -174,10 +205,20 @@ fn arithmetic_type(operation: Arithmetic, left: DataType, right: DataType) -> Re
         (Unknown, Subtract, String) => return Err(Error::unsupported("the type jsonb")),
         _ => return Err(no_operator(left, operation, right)),
     };
-    if data_type == DataType::Numeric && operation == Divide {
-        return Err(Error::unsupported("the division of numeric values"));
+    match operation {
+        Power if data_type.is_numeric() => Err(Error::unsupported("powers of numeric values")),
+        Power => Ok(DataType::Double),
+        Remainder if data_type.is_float() => Err(no_operator(left, operation, right)),
+        _ => Ok(data_type),
     }
-    Ok(data_type)
+}
+
+/// Returns the type to which an operator converts two types of one category, other than texts.
+fn operand_type(left: DataType, right: DataType) -> DataType {
+    match left.max(right) {
+        DataType::Real if left != right => DataType::Double,
+        wider => wider.plain(),
+    }
 }
 
 fn comparison_type(left: DataType, right: DataType) -> Option<DataType> {
@@ -189,7 +230,7 @@ fn comparison_type(left: DataType, right: DataType) -> Option<DataType> {
         return None;
     }
     if first.category() != Category::String {
-        return Some(first.max(second));
+        return Some(operand_type(first, second));
     }
     // `varchar` has no operators of its own, and takes those of the other side.
     let ignores_padding = types.iter().any(|it| it.is_char()) && !types.contains(&DataType::Text);
@@ -208,10 +249,10 @@ fn common_type(types: impl Iterator<Item = DataType>) -> Option<DataType> {
             common = common.max(next);
         }
     }
-    Some(common.with_length(None))
+    Some(common.plain())
 }
 
 fn no_operator(left: DataType, symbol: impl Display, right: DataType) -> Error {
-    let [left, right] = [left, right].map(|it| it.with_length(None));
+    let [left, right] = [left, right].map(|it| it.plain());
     Code::UndefinedFunction.error(format!("operator does not exist: {left} {symbol} {right}"))
 }

@@ -144,7 +144,7 @@ fn find_named(key: &Expression, targets: &[Target]) -> Result<Option<usize>> {
             let message = format!("ORDER BY position {position} is not in select list");
             output.map(Some).ok_or_else(|| Code::InvalidColumnReference.error(message))
         }
-        Form::Integer(_) | Form::String(_) | Form::Bool(_) | Form::Null => {
+        Form::Integer(_) | Form::Decimal(_) | Form::String(_) | Form::Bool(_) | Form::Null => {
             Err(Code::Syntax.error("non-integer constant in ORDER BY"))
         }
         _ => Ok(None),

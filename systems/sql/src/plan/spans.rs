@@ -189,9 +189,6 @@ impl Interval {
     const ALL: Self = Self { start: Cut::First, end: Cut::Last };
 
     fn of(test: Comparison, value: &Value) -> Self {
-        if matches!(value, Value::Integer(number) if !DataType::Bigint.holds(*number)) {
-            return Self::ALL;
-        }
         let before = Cut::At(value.clone(), Side::Before);
         let after = Cut::At(value.clone(), Side::After);
         match test {

@@ -106,6 +106,7 @@ fn own_name(expression: &Expression) -> Option<&str> {
         Form::Column { name, .. } | Form::Function { name, .. } => Some(name),
         Form::Coalesce => Some("coalesce"),
         Form::Now(DataType::Timestamp) => Some("localtimestamp"),
+        Form::Now(DataType::Date) => Some("current_date"),
         Form::Now(_) => Some("current_timestamp"),
         Form::Cast(_) => own_name(&expression.operands[0]),
         _ => None,

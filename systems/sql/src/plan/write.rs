@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::binder::{Binder, DEFAULT_CLAUSE, Typed};
 use super::{Parameters, Search};
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::expr::{Expr, Folder};
 use crate::sql::{self, Assignment, ColumnDefinition, Expression, Form};
 use crate::table::Table;
@@ -18,6 +18,7 @@ pub(super) struct Insert {
     shared: Vec<Setter>,
     columns: Vec<usize>,
     rows: Vec<Vec<Expr>>,
+    draws: Arc<[Draw]>,
     on_conflict: Option<OnConflict>,
     returning: Vec<Expr>,
 }
@@ -52,9 +53,18 @@ pub(crate) struct Insertion {
     pub(crate) template: Vec<Value>,
     pub(crate) columns: Vec<usize>,
     pub(crate) rows: Vec<Vec<Value>>,
+    pub(crate) draws: Arc<[Draw]>,
     pub(crate) arbiters: Arbiters,
     pub(crate) resolution: Resolution,
     pub(crate) returning: Vec<Expr>,
+}
+
+/// The rows that take a number from the sequence of a column. Until then, that column is null.
+#[derive(Debug)]
+pub(crate) struct Draw {
+    pub(crate) column: usize,
+    /// Ascending positions among the rows of the statement.
+    pub(crate) rows: Vec<usize>,
 }
 
 /// The keys to which a [`Resolution`] applies. A duplicate in any other key is an error.
@@ -105,6 +115,7 @@ impl Binder {
             rows.push(self.values(list, &columns, &table)?);
         }
         self.scopes.push(scope);
+        let draws = self.draws(lists, &columns, &table)?;
 
         let mut shared = Vec::new();
         for column in (0..table.columns.len()).filter(|column| !columns.contains(column)) {
@@ -119,7 +130,7 @@ impl Binder {
             on_conflict.as_ref().map(|it| self.on_conflict(it, &table)).transpose()?;
         let returning = self.returning(returning)?;
         check_assigned_once(on_conflict.as_ref().map_or(&[], |it| &it.setters), &table)?;
-        Ok(Insert { table, shared, columns, rows, on_conflict, returning })
+        Ok(Insert { table, shared, columns, rows, draws, on_conflict, returning })
     }
 
     pub(super) fn update(&mut self, update: &sql::Update) -> Result<Update> {
@@ -141,6 +152,26 @@ impl Binder {
         }
         let pairs = values.into_iter().zip(into);
         pairs.map(|(value, column)| self.assign(value, &table.columns[*column])).collect()
+    }
+
+    fn draws(
+        &mut self,
+        lists: &[Vec<Expression>],
+        into: &[usize],
+        table: &Table,
+    ) -> Result<Arc<[Draw]>> {
+        let mut draws = Vec::new();
+        for column in (0..table.columns.len()).filter(|it| table.columns[*it].sequence.is_some()) {
+            let place = into.iter().position(|named| *named == column);
+            let is_default =
+                |row: &usize| place.is_none_or(|it| matches!(lists[*row][it].form, Form::Default));
+            let rows: Vec<usize> = (0..lists.len()).filter(is_default).collect();
+            self.add_weight(rows.len())?;
+            if !rows.is_empty() {
+                draws.push(Draw { column, rows });
+            }
+        }
+        Ok(draws.into())
     }
 
     fn on_conflict(&mut self, clause: &sql::OnConflict, table: &Arc<Table>) -> Result<OnConflict> {
@@ -168,6 +199,9 @@ impl Binder {
         let mut setters = Vec::new();
         for (assignment, value) in assignments.iter().zip(values) {
             let column = table.position(&assignment.column)?;
+            if value.is_none() && table.columns[column].sequence.is_some() {
+                return Err(Error::unsupported("setting a serial column to DEFAULT"));
+            }
             setters.push(Setter { column, value: self.assign(value, &table.columns[column])? });
         }
         setters.sort_by_key(|setter| setter.column);
@@ -248,7 +282,8 @@ impl Insert {
         };
         let table = Arc::clone(&self.table);
         let columns = self.columns.clone();
-        Ok(Insertion { table, template, columns, rows, arbiters, resolution, returning })
+        let draws = Arc::clone(&self.draws);
+        Ok(Insertion { table, template, columns, rows, draws, arbiters, resolution, returning })
     }
 }
 

@@ -147,7 +147,7 @@ fn put_fields(output: &mut Vec<u8>, fields: &[Field], formats: &Formats) {
         output.put_bytes(0, 6);
         output.put_u32(data_type.oid());
         output.put_i16(data_type.width().map_or(-1, i16::from));
-        output.put_i32(data_type.length().map_or(-1, |length| length.cast_signed() + 4));
+        output.put_i32(data_type.modifier().map_or(-1, |modifier| modifier.cast_signed() + 4));
         output.put_u16((formats.of(index) == Format::Binary).into());
     }
 }

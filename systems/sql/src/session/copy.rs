@@ -20,6 +20,8 @@ struct Load {
     /// A whole row with the defaults, into which each line puts its `columns`.
     template: Vec<Value>,
     columns: Vec<usize>,
+    /// The serial columns that the lines lack.
+    drawn: Vec<usize>,
     text: CopyText,
     /// The rows whose keys will be checked together.
     batch: Vec<Vec<Value>>,
@@ -77,11 +79,26 @@ impl Session {
         }
         let mut folder = Folder::new(&[], self.block().began_at);
         let mut template = vec![Value::Null; table.columns.len()];
+        let mut drawn = Vec::new();
         for position in (0..template.len()).filter(|position| !columns.contains(position)) {
             template[position] = folder.value(&default_of(&table.columns[position])?)?;
+            if table.columns[position].sequence.is_some() {
+                // A placeholder, so that each line passes the check for nulls.
+                template[position] = Value::Integer(0);
+                drawn.push(position);
+            }
         }
         let text = CopyText::new(*delimiter, null, columns.len());
-        Ok(Load { table, template, columns, text, batch: Vec::new(), batch_bytes: 0, count: 0 })
+        Ok(Load {
+            table,
+            template,
+            columns,
+            drawn,
+            text,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            count: 0,
+        })
     }
 }
 
@@ -100,7 +117,11 @@ impl Load {
     async fn insert_batch(&mut self, transaction: &mut Transaction) -> Result<()> {
         self.count += self.batch.len();
         self.batch_bytes = 0;
-        Writer::new(transaction, &self.table)?.insert_batch(std::mem::take(&mut self.batch)).await
+        let mut writer = Writer::new(transaction, &self.table)?;
+        for column in &self.drawn {
+            writer.number(self.batch.iter_mut().collect(), *column).await?;
+        }
+        writer.insert_batch(std::mem::take(&mut self.batch)).await
     }
 
     /// Errors name their line. Those for a duplicate come later, and name the key.
@@ -126,10 +147,8 @@ impl Load {
                 let note = if text.starts_with('\u{feff}') { " has a byte order mark" } else { "" };
                 within(&format!("column {}{note}", column.name), error)
             })?;
-            if let Value::Text(padded) = &row[*position] {
-                text_bytes += padded.len();
-                check_size("row", text_bytes)?;
-            }
+            text_bytes += row[*position].content_bytes().unwrap_or(0);
+            check_size("row", text_bytes)?;
         }
         self.table.check_not_null(&row)?;
         Ok(row)

@@ -201,7 +201,7 @@ static ALL: [Setting; 22] = [
     setting("client_encoding", "UTF8", Rule::Choice(ENCODINGS)),
     setting("client_min_messages", "notice", Rule::Choice(SEVERITIES)),
     setting("DateStyle", "ISO, MDY", Rule::Choice(&[("iso", "ISO, MDY"), ("isomdy", "ISO, MDY")])),
-    // There are no floats that it could affect.
+    // Each of these values selects the shortest exact form.
     setting("extra_float_digits", "1", Rule::Choice(&[("1", "1"), ("2", "2"), ("3", "3")])),
     setting("idle_in_transaction_session_timeout", "0", Rule::Fixed),
     setting("in_hot_standby", "off", Rule::Constant),

@@ -19,9 +19,10 @@ impl Parser<'_> {
             Definition::Drop { tables, if_exists }
         } else if self.eat_any(&["truncate table", "truncate"]) {
             let tables = self.list(Self::table_name)?;
+            let restarts = self.is("restart");
             self.eat_any(&["restart identity", "continue identity"]);
             self.eat_any(&["cascade", "restrict"]);
-            Definition::Truncate { tables }
+            Definition::Truncate { tables, restarts }
         } else if self.eat("alter table") {
             self.alter_table()?
         } else if self.is_any(&["create index", "create unique index"]) {
@@ -115,15 +116,24 @@ impl Parser<'_> {
             table.primary_keys.push(self.tuple(Self::name)?);
             return self.refuse_key_options();
         }
-        let name = self.name()?;
-        let data_type = self.data_type()?;
-        if data_type == DataType::Char(None) {
-            return Err(Error::unsupported("columns of bpchar without a length"));
-        }
-        let mut column = ColumnDefinition { name, data_type, is_required: false, default: None };
+        let mut column = self.column()?;
         self.column_constraints(&mut column, table)?;
         table.columns.push(column);
         Ok(())
+    }
+
+    fn column(&mut self) -> Result<ColumnDefinition> {
+        let name = self.name()?;
+        if let Some((_, data_type)) = SERIAL_TYPES.iter().find(|(names, _)| self.is_any(names)) {
+            self.next += 1;
+            self.refuse(&["[", "array"], "arrays")?;
+            let column = ColumnDefinition::new(name, *data_type);
+            return Ok(ColumnDefinition { is_required: true, sequence: Some(0), ..column });
+        }
+        match self.data_type()? {
+            DataType::Char(None) => Err(Error::unsupported("columns of bpchar without a length")),
+            data_type => Ok(ColumnDefinition::new(name, data_type)),
+        }
     }
 
     fn column_constraints(
@@ -147,7 +157,7 @@ impl Parser<'_> {
                 table.uniques.push(Unique { name: constraint, columns: vec![column.name.clone()] });
                 self.refuse_unique_options()?;
             } else if self.eat("default") {
-                if column.default.is_some() {
+                if column.default.is_some() || column.sequence.is_some() {
                     self.defer(
                         Code::Syntax,
                         format!("two defaults for column \"{}\"", column.name),
@@ -292,6 +302,12 @@ impl CopyOption {
 fn is_delimiter(text: &str) -> bool {
     matches!(text.as_bytes(), [byte] if !byte.is_ascii_alphanumeric() && !b"\\.\r\n".contains(byte))
 }
+
+const SERIAL_TYPES: [([&str; 2], DataType); 3] = [
+    (["smallserial", "serial2"], DataType::Smallint),
+    (["serial", "serial4"], DataType::Integer),
+    (["bigserial", "serial8"], DataType::Bigint),
+];
 
 const KEY_OPTIONS: &[&str] =
     &["include", "with", "using", "deferrable", "not deferrable", "initially"];

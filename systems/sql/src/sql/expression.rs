@@ -22,6 +22,8 @@ pub(crate) enum Form {
     Null,
     Bool(bool),
     Integer(i128),
+    /// The text of any other number.
+    Decimal(String),
     String(Arc<str>),
     /// Counted from 1.
     Parameter(u32),
@@ -31,7 +33,7 @@ pub(crate) enum Form {
     },
     /// `DEFAULT`, which is valid only as the whole value of a column.
     Default,
-    /// `CURRENT_TIMESTAMP` or `LOCALTIMESTAMP`.
+    /// `CURRENT_TIMESTAMP`, `LOCALTIMESTAMP` or `CURRENT_DATE`.
     Now(DataType),
     Function {
         name: String,
@@ -66,6 +68,7 @@ pub(crate) enum Arithmetic {
     Multiply,
     Divide,
     Remainder,
+    Power,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -135,6 +138,7 @@ impl fmt::Display for Arithmetic {
             Self::Multiply => "*",
             Self::Divide => "/",
             Self::Remainder => "%",
+            Self::Power => "^",
         })
     }
 }

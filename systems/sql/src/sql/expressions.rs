@@ -6,7 +6,8 @@ use super::lexer::{OPERATOR_BYTES, Token};
 use super::parser::Parser;
 use super::{Arithmetic, Comparison, Expression, Form};
 use crate::error::{Code, Error, Result};
-use crate::value::DataType;
+use crate::value::decimal::DIGITS_MAX;
+use crate::value::{DataType, Precision};
 
 /// The levels of table 4.2 in PostgreSQL's manual. Later ones bind tighter.
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
@@ -21,6 +22,7 @@ pub(super) enum Precedence {
     Concatenation,
     Sum,
     Product,
+    Power,
     Sign,
     Cast,
 }
@@ -57,6 +59,7 @@ impl Parser<'_> {
     fn next_precedence(&self) -> Result<Option<Precedence>> {
         Ok(Some(match self.peek() {
             Token::Symbol("::") => Precedence::Cast,
+            Token::Symbol("^") => Precedence::Power,
             Token::Symbol("*" | "/" | "%") => Precedence::Product,
             Token::Symbol("+" | "-") => Precedence::Sum,
             Token::Symbol("||") => Precedence::Concatenation,
@@ -93,6 +96,7 @@ impl Parser<'_> {
             Token::Symbol("*") => Form::Arithmetic(Arithmetic::Multiply),
             Token::Symbol("/") => Form::Arithmetic(Arithmetic::Divide),
             Token::Symbol("%") => Form::Arithmetic(Arithmetic::Remainder),
+            Token::Symbol("^") => Form::Arithmetic(Arithmetic::Power),
             Token::Symbol("||") => Form::Concatenate,
             Token::Symbol("=") => Form::Compare(Comparison::Equal),
             Token::Symbol("<>" | "!=") => Form::Compare(Comparison::NotEqual),
@@ -207,9 +211,9 @@ impl Parser<'_> {
         let form = match self.peek() {
             Token::String(text) => Form::String(text.clone()),
             Token::Parameter(number) => Form::Parameter(*number),
-            Token::Number(text) => Form::Integer(text.parse().map_err(|_| {
-                Error::unsupported("numbers with a fraction, an exponent or above 38 digits")
-            })?),
+            Token::Number(text) => {
+                text.parse().map_or_else(|_| Form::Decimal((*text).to_owned()), Form::Integer)
+            }
             Token::Symbol(symbol) if ["~", "@", "|/", "||/"].contains(symbol) => {
                 return Err(Error::unsupported(format!("the operator {symbol}")));
             }
@@ -219,6 +223,7 @@ impl Parser<'_> {
                 "false" => Form::Bool(false),
                 "default" => Form::Default,
                 "current_timestamp" => Form::Now(DataType::Timestamptz),
+                "current_date" => Form::Now(DataType::Date),
                 "localtimestamp" => Form::Now(DataType::Timestamp),
                 _ => return Ok(None),
             },
@@ -240,11 +245,18 @@ impl Parser<'_> {
             return Err(Error::unsupported(word.to_uppercase()));
         }
         self.refuse(&["left (", "right ("], "the functions left and right")?;
-        self.refuse_keywords(&["double precision", "character varying", "time with time zone"])?;
+        self.refuse_keywords(&["character varying"])?;
+        let long_names = [
+            "double precision",
+            "time with",
+            "time without",
+            "timestamp with",
+            "timestamp without",
+        ];
         let is_typed_literal = self.is_name() && matches!(self.peek_at(1), Token::String(_));
-        if is_typed_literal || self.is_any(&["timestamp with", "timestamp without"]) {
+        if is_typed_literal || self.is_any(&long_names) {
             // `char 'abc'` is not cut to one character.
-            let data_type = self.data_type()?.with_length(None);
+            let data_type = self.data_type()?.plain();
             let literal = Expression::leaf(Form::String(self.string()?));
             return Expression::new(Form::Cast(data_type), vec![literal]);
         }
@@ -297,6 +309,19 @@ impl Parser<'_> {
             "smallint" | "int2" => DataType::Smallint,
             "integer" | "int" | "int4" => DataType::Integer,
             "bigint" | "int8" => DataType::Bigint,
+            "numeric" | "decimal" | "dec" => DataType::Numeric(self.precision()?),
+            "real" | "float4" => DataType::Real,
+            "double" if self.eat("precision") => DataType::Double,
+            "float8" => DataType::Double,
+            "float" => self.float()?,
+            "bytea" => DataType::Bytea,
+            "uuid" => DataType::Uuid,
+            "date" => DataType::Date,
+            "time" => {
+                self.refuse(&["with time zone"], "the type time with time zone")?;
+                self.eat("without time zone");
+                DataType::Time
+            }
             "text" => DataType::Text,
             "varchar" => DataType::Varchar(self.length()?),
             "character" | "char" if self.eat("varying") => DataType::Varchar(self.length()?),
@@ -310,11 +335,38 @@ impl Parser<'_> {
             }
             _ => return Err(Error::unsupported(format!("the type {name}"))),
         };
-        if name.starts_with("timestamp") {
+        if name.starts_with("time") {
             self.refuse(&["("], "the precision of timestamps")?;
         }
         self.refuse(&["[", "array"], "arrays")?;
         Ok(data_type)
+    }
+
+    fn precision(&mut self) -> Result<Option<Precision>> {
+        if !self.eat("(") {
+            return Ok(None);
+        }
+        let digits = self.unsigned()?;
+        self.refuse(&[", -"], "a negative scale")?;
+        let scale = if self.eat(",") { self.unsigned()? } else { 0 };
+        self.expect(")")?;
+
+        if !(1..=DIGITS_MAX).contains(&digits) {
+            let message = format!("the precision of numeric must be from 1 to {DIGITS_MAX}");
+            self.defer(Code::InvalidParameterValue, message);
+        } else if scale > digits {
+            return Err(Error::unsupported("a scale above the precision"));
+        }
+        Ok(Precision::new(digits, scale))
+    }
+
+    /// The number after `float` counts the bits of the mantissa.
+    fn float(&mut self) -> Result<DataType> {
+        match self.length()? {
+            Some(..=24) => Ok(DataType::Real),
+            Some(25..=53) | None => Ok(DataType::Double),
+            Some(_) => Err(Code::InvalidParameterValue.error("a float has at most 53 bits")),
+        }
     }
 
     fn length(&mut self) -> Result<Option<u32>> {

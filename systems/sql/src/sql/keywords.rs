@@ -47,6 +47,6 @@ pub(super) static OTHER_STATEMENTS: Keywords = Keywords::new(
 
 /// Reserved words that begin expressions which the server lacks.
 pub(super) static OTHER_EXPRESSIONS: Keywords = Keywords::new(
-    "all any array case collation current_catalog current_date current_role current_schema \
+    "all any array case collation current_catalog current_role current_schema \
      current_time current_user session_user some unique user variadic",
 );

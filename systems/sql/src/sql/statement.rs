@@ -33,7 +33,7 @@ pub(crate) enum Statement {
 pub(crate) enum Definition {
     Create(CreateTable),
     Drop { tables: Vec<String>, if_exists: bool },
-    Truncate { tables: Vec<String> },
+    Truncate { tables: Vec<String>, restarts: bool },
     AddPrimaryKey { table: String, columns: Vec<String> },
     CreateIndex(CreateIndex),
     DropIndex { names: Vec<String>, if_exists: bool },
@@ -74,6 +74,8 @@ pub(crate) struct ColumnDefinition {
     pub(crate) is_required: bool,
     /// The text of an expression.
     pub(crate) default: Option<String>,
+    /// The id of the sequence of a `serial` column. It is 0 until the table is stored.
+    pub(crate) sequence: Option<u32>,
 }
 
 /// `COPY .. FROM STDIN`.
@@ -148,6 +150,12 @@ impl Definition {
 
     pub(crate) const fn is_of_database(&self) -> bool {
         matches!(self, Self::CreateDatabase { .. } | Self::DropDatabase { .. })
+    }
+}
+
+impl ColumnDefinition {
+    pub(crate) const fn new(name: String, data_type: DataType) -> Self {
+        Self { name, data_type, is_required: false, default: None, sequence: None }
     }
 }
 

@@ -4,19 +4,21 @@
 //!
 //! ```text
 //! version  id  name  column count  column..  positions of the key  addition..
-//! column:     name  type oid  length or 0  is required  default, or 0
+//! column:     name  type oid  modifier or 0  is required  default, or 0
 //! positions:  count  position..
 //! addition:   1  id  name  kind  positions        an index
+//!             2  position  id                     the sequence of a column
 //! ```
 //!
-//! Version 1 has no additions, and is written whenever it suffices. Release 0.1.1 reads no other
-//! version, so during a rolling upgrade it refuses exactly the tables that it could not maintain.
+//! Version 1 has no additions and fewer types, and is written whenever it suffices. Release 0.1.1
+//! reads no other version, so during a rolling upgrade it refuses exactly the tables that it could
+//! not maintain.
 
 use super::varint::{put_text, put_varint, take_text, take_varint};
 use super::{Index, IndexKind, Table};
 use crate::error::{Error, Result};
 use crate::sql::ColumnDefinition;
-use crate::value::DataType;
+use crate::value::{Category, DataType};
 
 impl Table {
     pub(crate) fn decode(mut input: &[u8]) -> Result<Self> {
@@ -26,14 +28,15 @@ impl Table {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let additions = self.encode_additions();
-        let mut output = vec![if additions.is_empty() { 1 } else { 2 }];
+        let has_first_types = self.columns.iter().all(|column| is_first_type(column.data_type));
+        let mut output = vec![if additions.is_empty() && has_first_types { 1 } else { 2 }];
         put_varint(&mut output, self.id.into());
         put_text(&mut output, Some(&self.name));
         put_varint(&mut output, self.columns.len() as u128);
         for column in &self.columns {
             put_text(&mut output, Some(&column.name));
             put_varint(&mut output, column.data_type.oid().into());
-            put_varint(&mut output, column.data_type.length().unwrap_or(0).into());
+            put_varint(&mut output, column.data_type.modifier().unwrap_or(0).into());
             put_varint(&mut output, column.is_required.into());
             put_text(&mut output, column.default.as_deref());
         }
@@ -51,6 +54,12 @@ impl Table {
             output.push(index.kind as u8);
             put_positions(&mut output, &index.columns);
         }
+        for (position, column) in self.columns.iter().enumerate() {
+            let Some(id) = column.sequence else { continue };
+            output.push(SEQUENCE);
+            put_varint(&mut output, position as u128);
+            put_varint(&mut output, id.into());
+        }
         output
     }
 
@@ -62,10 +71,11 @@ impl Table {
         for _ in 0..take_varint::<u16>(input)? {
             let name = take_name(input)?;
             let data_type = DataType::from_oid(take_varint(input)?)?;
-            let length = Some(take_varint(input)?).filter(|length| *length > 0);
+            let modifier = Some(take_varint(input)?).filter(|modifier| *modifier > 0);
             table.columns.push(ColumnDefinition {
                 name,
-                data_type: data_type.with_length(length),
+                data_type: data_type.with_modifier(modifier),
+                sequence: None,
                 is_required: take_varint::<u8>(input)? == 1,
                 default: take_text(input)?.map(str::to_owned),
             });
@@ -87,11 +97,22 @@ impl Table {
                 kind: *KINDS.get(take_varint::<usize>(input)?)?,
                 columns: take_positions(input, width)?,
             }),
+            SEQUENCE => {
+                let column = self.columns.get_mut(take_varint::<usize>(input)?)?;
+                column.sequence = Some(take_varint(input)?);
+            }
             // An addition of a later release may be a rule that this one cannot keep.
             _ => return None,
         }
         Some(())
     }
+}
+
+/// Returns whether a column of version 1 may have this type.
+fn is_first_type(data_type: DataType) -> bool {
+    data_type.is_integer()
+        || data_type.category() == Category::String
+        || [DataType::Bool, DataType::Timestamp, DataType::Timestamptz].contains(&data_type)
 }
 
 fn put_positions(output: &mut Vec<u8>, positions: &[usize]) {
@@ -111,5 +132,6 @@ fn take_name(input: &mut &[u8]) -> Option<String> {
 }
 
 const INDEX: u8 = 1;
+const SEQUENCE: u8 = 2;
 
 const KINDS: [IndexKind; 3] = [IndexKind::Plain, IndexKind::Unique, IndexKind::Constraint];

@@ -20,18 +20,26 @@ pub(super) fn take_varint<T: TryFrom<u128>>(input: &mut &[u8]) -> Option<T> {
     None
 }
 
-/// Writes 0 for no text, and otherwise the length plus one.
+/// Writes 0 for no bytes, and otherwise their count plus one.
+pub(super) fn put_bytes(output: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    put_varint(output, bytes.map_or(0, |bytes| bytes.len() as u128 + 1));
+    output.extend(bytes.unwrap_or_default());
+}
+
 pub(super) fn put_text(output: &mut Vec<u8>, text: Option<&str>) {
-    put_varint(output, text.map_or(0, |text| text.len() as u128 + 1));
-    output.extend(text.unwrap_or_default().as_bytes());
+    put_bytes(output, text.map(str::as_bytes));
 }
 
 /// The outer `None` means that the input is invalid.
-pub(super) fn take_text<'a>(input: &mut &'a [u8]) -> Option<Option<&'a str>> {
+pub(super) fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     match take_varint::<usize>(input)?.checked_sub(1) {
-        Some(length) => str::from_utf8(input.split_off(..length)?).ok().map(Some),
+        Some(length) => input.split_off(..length).map(Some),
         None => Some(None),
     }
+}
+
+pub(super) fn take_text<'a>(input: &mut &'a [u8]) -> Option<Option<&'a str>> {
+    take_bytes(input)?.map(str::from_utf8).transpose().ok()
 }
 
 /// Enough for 64 bits, and for null.

@@ -58,6 +58,7 @@ impl Transaction {
         self.keys.validate_range(key::span(&definitions))?;
         for table in self.tables_below(&definitions).await? {
             self.remove_table(name, &table)?;
+            self.drop_sequences(&table)?;
         }
 
         // Without this record, the name would count as never created, and could reach `postgres`.

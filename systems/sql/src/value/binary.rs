@@ -1,12 +1,12 @@
 //! The binary form of values in the protocol.
 
-use bytes::BufMut as _;
+use bytes::{Buf as _, BufMut as _};
 
-use super::{Category, DataType, Value, timestamp, utf8};
+use super::{Category, DataType, Decimal, Float, Value, decimal, timestamp, utf8};
 use crate::error::{Code, Error, Result};
 
 impl Value {
-    pub(crate) fn from_binary(bytes: &[u8], data_type: DataType) -> Result<Self> {
+    pub(crate) fn from_binary(mut bytes: &[u8], data_type: DataType) -> Result<Self> {
         let width = data_type.width().map_or(bytes.len(), usize::from);
         if bytes.len() < width {
             return Err(Code::ProtocolViolation.error("insufficient data left in message"));
@@ -14,23 +14,43 @@ impl Value {
         if bytes.len() > width {
             return Err(malformed());
         }
-        Ok(match data_type.category() {
-            Category::String | Category::Unknown => Self::text(utf8(bytes)?),
-            Category::Bool => Self::Bool(bytes[0] != 0),
-            Category::Number if data_type == DataType::Numeric => read_numeric(bytes)?,
-            Category::Number => Self::Integer(signed(bytes).into()),
-            Category::Time => Self::Timestamp(timestamp::checked(signed(bytes))?),
+        Ok(match (data_type.category(), data_type) {
+            (Category::String | Category::Unknown, _) => Self::text(utf8(bytes)?),
+            (Category::Bytea | Category::Uuid, _) => Self::Bytes(bytes.into()),
+            (Category::Bool, _) => Self::Bool(bytes[0] != 0),
+            (_, DataType::Numeric(_)) => Self::numeric(read_numeric(bytes)?),
+            (_, DataType::Real) => Self::Float(Float(bytes.get_f32().into())),
+            (_, DataType::Double) => Self::Float(Float(bytes.get_f64())),
+            (Category::Number, _) => Self::Integer(signed(bytes).into()),
+            (_, DataType::Date) => Self::Timestamp(match bytes.get_i32() {
+                i32::MIN => i64::MIN,
+                i32::MAX => i64::MAX,
+                days => timestamp::from_days(days.into())?,
+            }),
+            (Category::Time, _) => Self::Timestamp(timestamp::checked(signed(bytes))?),
+            (Category::TimeOfDay, _) => match signed(bytes) {
+                micros @ 0..=timestamp::DAY => Self::Timestamp(micros),
+                _ => return Err(Code::DatetimeOverflow.error("time out of range")),
+            },
         })
     }
 
+    #[expect(clippy::cast_possible_truncation, reason = "each value is in the range of its type")]
     pub(crate) fn write_binary(&self, data_type: DataType, output: &mut Vec<u8>) {
         match self {
             Self::Bool(value) => output.push((*value).into()),
-            Self::Integer(number) => match data_type.width() {
-                Some(width) => output.extend(&number.to_be_bytes()[16 - usize::from(width)..]),
-                None => write_numeric(*number, output),
-            },
+            Self::Integer(number) => {
+                output.put_int(*number as i64, data_type.width().map_or(8, usize::from));
+            }
+            Self::Numeric(number) => write_numeric(number, output),
+            Self::Float(number) if data_type == DataType::Real => output.put_f32(number.0 as f32),
+            Self::Float(number) => output.put_f64(number.0),
             Self::Text(text) => output.extend(text.as_bytes()),
+            Self::Bytes(bytes) => output.extend_from_slice(bytes),
+            Self::Timestamp(micros) if data_type == DataType::Date => {
+                let infinite = if *micros < 0 { i32::MIN } else { i32::MAX };
+                output.put_i32(timestamp::to_days(*micros).map_or(infinite, |days| days as i32));
+            }
             Self::Timestamp(micros) => output.put_i64(*micros),
             Self::Null => {}
         }
@@ -45,40 +65,38 @@ fn signed(bytes: &[u8]) -> i64 {
 
 /// A `numeric` has words of 16 bits: the count of its digits, the power of the first digit, the
 /// sign, the number of decimal places, and the digits to the base of 10,000.
-fn read_numeric(bytes: &[u8]) -> Result<Value> {
+fn read_numeric(bytes: &[u8]) -> Result<Decimal> {
     let (words, []) = bytes.as_chunks::<2>() else { return Err(malformed()) };
     let words: Vec<u16> = words.iter().map(|word| u16::from_be_bytes(*word)).collect();
-    let [count, power, sign, places, digits @ ..] = &words[..] else { return Err(malformed()) };
-    if usize::from(*count) != digits.len() || digits.iter().any(|digit| *digit >= BASE) {
+    let [count, power, sign, places, groups @ ..] = &words[..] else { return Err(malformed()) };
+    if usize::from(*count) != groups.len() || groups.iter().any(|group| *group >= BASE) {
         return Err(malformed());
     }
-    let is_whole = *places == 0 && i32::from(*count) <= i32::from(power.cast_signed()) + 1;
-    if !is_whole || ![0, NEGATIVE].contains(sign) {
-        return Err(Error::unsupported("numbers with a fraction or an exponent"));
+    match *sign {
+        0 | NEGATIVE => {}
+        0xc000 | 0xd000 | 0xf000 => return Err(decimal::not_finite()),
+        _ => return Err(malformed()),
     }
-    let mut number = Some(0_i128);
-    for index in 0..=usize::from(*power) {
-        let digit = digits.get(index).copied().unwrap_or(0);
-        number = number.and_then(|it| it.checked_mul(BASE.into())?.checked_add(digit.into()));
-    }
-    DataType::Numeric.checked(number.map(|it| if *sign == NEGATIVE { -it } else { it }))
+
+    // Digits after the last place are cut, and missing ones are zeros. More zeros than a number may
+    // have digits change nothing: it is too long, or it is zero.
+    let zeros = std::iter::repeat_n(b'0', 2 * decimal::DIGITS_MAX as usize);
+    let length = 4 * (i32::from(power.cast_signed()) + 1) + i32::from(*places);
+    let digits = groups.iter().flat_map(|group| format!("{group:04}").into_bytes());
+    let digits = digits.chain(zeros).take(length.try_into().unwrap_or(0));
+    let digits: String = digits.map(char::from).collect();
+    Decimal::from_digits(*sign == NEGATIVE, &digits, (*places).into())
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "there are at most 10 digits below 10,000")]
-fn write_numeric(number: i128, output: &mut Vec<u8>) {
-    let mut digits = Vec::new();
-    let mut rest = number.unsigned_abs();
-    while rest > 0 {
-        digits.push((rest % u128::from(BASE)) as u16);
-        rest /= u128::from(BASE);
-    }
-    let zeros = digits.iter().take_while(|digit| **digit == 0).count();
-    output.put_u16((digits.len() - zeros) as u16);
-    output.put_u16(digits.len().saturating_sub(1) as u16);
-    output.put_u16(if number < 0 { NEGATIVE } else { 0 });
-    output.put_u16(0);
-    for digit in digits[zeros..].iter().rev() {
-        output.put_u16(*digit);
+#[expect(clippy::cast_possible_truncation, reason = "a number has at most 2,000 digits")]
+fn write_numeric(number: &Decimal, output: &mut Vec<u8>) {
+    let (groups, power) = number.groups();
+    output.put_u16(groups.len() as u16);
+    output.put_i16(power as i16);
+    output.put_u16(if number.is_negative() { NEGATIVE } else { 0 });
+    output.put_u16(number.scale() as u16);
+    for group in groups {
+        output.put_u16(group);
     }
 }
 

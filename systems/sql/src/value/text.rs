@@ -2,17 +2,22 @@
 
 use std::borrow::Cow;
 
-use super::{Category, DataType, Value, timestamp};
-use crate::error::{Code, Error, Result};
+use super::{Category, DataType, Decimal, Float, Value, octets, timestamp};
+use crate::error::{Code, Result};
 
 impl Value {
-    /// Reads `text` as `data_type`, whose length is not applied.
+    /// Reads `text` as `data_type`, whose length or precision is not applied.
     pub(crate) fn parse(text: &str, data_type: DataType) -> Result<Self> {
         let word = text.trim_matches(SPACES);
         let value = match data_type.category() {
             Category::String | Category::Unknown => Some(Self::text(text)),
             Category::Bool => parse_bool(word).map(Self::Bool),
-            Category::Number => parse_number(word, data_type)?,
+            Category::Number if data_type.is_integer() => parse_integer(word, data_type)?,
+            Category::Number if data_type.is_float() => Float::parse(word, data_type)?,
+            Category::Number => Decimal::parse(word)?.map(Self::numeric),
+            Category::TimeOfDay => Some(Self::Timestamp(timestamp::parse_time(word)?)),
+            Category::Bytea => octets::parse_bytea(text)?.map(|it| Self::Bytes(it.into())),
+            Category::Uuid => octets::parse_uuid(text).map(|it| Self::Bytes(it.into())),
             Category::Time => Some(Self::Timestamp(timestamp::parse(word, data_type)?)),
         };
         value.ok_or_else(|| {
@@ -26,6 +31,10 @@ impl Value {
             Self::Bool(true) => "t".into(),
             Self::Bool(false) => "f".into(),
             Self::Integer(number) => number.to_string().into(),
+            Self::Numeric(number) => number.to_string().into(),
+            Self::Float(number) => number.to_text(data_type).into(),
+            Self::Bytes(bytes) if data_type == DataType::Uuid => octets::format_uuid(bytes).into(),
+            Self::Bytes(bytes) => format!("\\x{}", octets::hexadecimal(bytes)).into(),
             Self::Text(text) => Cow::Borrowed(text),
             Self::Timestamp(micros) => timestamp::format(*micros, data_type).into(),
             Self::Null => "null".into(),
@@ -52,12 +61,9 @@ pub(crate) fn parse_bool(word: &str) -> Option<bool> {
     }
 }
 
-fn parse_number(word: &str, data_type: DataType) -> Result<Option<Value>> {
+fn parse_integer(word: &str, data_type: DataType) -> Result<Option<Value>> {
     let unsigned = word.strip_prefix(['+', '-']).unwrap_or(word);
     let rest = unsigned.trim_start_matches(|it: char| it.is_ascii_digit());
-    if data_type == DataType::Numeric && !rest.is_empty() && word.parse::<f64>().is_ok() {
-        return Err(Error::unsupported("numbers with a fraction or an exponent"));
-    }
     if rest.len() == unsigned.len() {
         return Ok(None);
     }

@@ -1,4 +1,4 @@
-//! Timestamps in the form of ISO 8601, in the proleptic Gregorian calendar.
+//! Dates, times and timestamps in the form of ISO 8601, in the proleptic Gregorian calendar.
 
 use super::DataType;
 use crate::error::{Code, Error, Result};
@@ -17,33 +17,72 @@ pub(crate) fn parse(text: &str, data_type: DataType) -> Result<i64> {
             let message = format!("invalid input syntax for type {data_type}: \"{text}\"");
             return Err(Code::InvalidDatetime.error(message));
         }
-        let feature = format!("the format of the timestamp \"{text}\"; use YYYY-MM-DD HH:MM:SS");
+        let feature = match data_type {
+            DataType::Date => format!("the format of the date \"{text}\"; use YYYY-MM-DD"),
+            _ => format!("the format of the timestamp \"{text}\"; use YYYY-MM-DD HH:MM:SS"),
+        };
         return Err(Error::unsupported(feature));
     };
-    let Some(local) = fields.local_micros() else {
-        let message = format!("date/time field value out of range: \"{text}\"");
-        return Err(Code::DatetimeOverflow.error(message));
-    };
+    let local = fields.local_micros().ok_or_else(|| field_overflow(text))?;
     let offset = fields.zone.micros()?;
-    finite(if data_type == DataType::Timestamptz { local - offset } else { local })
+    finite(match data_type {
+        DataType::Date => fields.date.days() * DAY,
+        DataType::Timestamptz => local - offset,
+        _ => local,
+    })
+}
+
+/// Reads `13:45:00.25`. As in PostgreSQL, a time zone may follow, and has no effect.
+pub(super) fn parse_time(text: &str) -> Result<i64> {
+    let lower = text.to_ascii_lowercase();
+    let mut input = Input(&lower);
+    let mut fields = Fields { date: Date::from_days(0), ..Fields::default() };
+    let zone = fields.read_time(&mut input).and_then(|()| Zone::read(&mut input));
+    let Some(zone) = zone.filter(|_| input.0.is_empty()) else {
+        return Err(Error::unsupported(format!("the format of the time \"{text}\"; use HH:MM:SS")));
+    };
+    zone.micros()?;
+    fields.local_micros().ok_or_else(|| field_overflow(text))
 }
 
 pub(crate) fn format(micros: i64, data_type: DataType) -> String {
     match micros {
+        _ if data_type == DataType::Time => return format_time(micros),
         i64::MAX => return "infinity".to_owned(),
         i64::MIN => return "-infinity".to_owned(),
         _ => {}
     }
     let Date { year, month, day } = Date::from_days(micros.div_euclid(DAY));
-    let time = micros.rem_euclid(DAY);
-    let hour = time / HOUR;
-    let minute = time % HOUR / MINUTE;
-    let second = time % MINUTE / SECOND;
-    let fraction = format!(".{:06}", time % SECOND);
-    let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
-    let zone = if data_type == DataType::Timestamptz { "+00" } else { "" };
+    let time = match data_type {
+        DataType::Date => String::new(),
+        DataType::Timestamptz => format!(" {}+00", format_time(micros.rem_euclid(DAY))),
+        _ => format!(" {}", format_time(micros.rem_euclid(DAY))),
+    };
     let (year, era) = if year > 0 { (year, "") } else { (1 - year, " BC") };
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}{fraction}{zone}{era}")
+    format!("{year:04}-{month:02}-{day:02}{time}{era}")
+}
+
+fn format_time(micros: i64) -> String {
+    let hour = micros / HOUR;
+    let minute = micros % HOUR / MINUTE;
+    let second = micros % MINUTE / SECOND;
+    let fraction = format!(".{:06}", micros % SECOND);
+    let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
+    format!("{hour:02}:{minute:02}:{second:02}{fraction}")
+}
+
+/// Returns the midnight that lies `days` after the beginning of the year 2000.
+pub(crate) fn from_days(days: i64) -> Result<i64> {
+    finite(days.saturating_mul(DAY))
+}
+
+/// Returns the whole days since the year 2000 began, or `None` for an infinite value.
+pub(crate) const fn to_days(micros: i64) -> Option<i64> {
+    if micros == i64::MIN || micros == i64::MAX { None } else { Some(micros.div_euclid(DAY)) }
+}
+
+fn field_overflow(text: &str) -> Error {
+    Code::DatetimeOverflow.error(format!("date/time field value out of range: \"{text}\""))
 }
 
 /// Fails unless `micros` is infinite, or within the years that PostgreSQL supports.
@@ -225,7 +264,7 @@ pub(crate) const UNIX_EPOCH: i64 = -10_957 * DAY;
 const SECOND: i64 = 1_000_000;
 const MINUTE: i64 = 60 * SECOND;
 const HOUR: i64 = 60 * MINUTE;
-const DAY: i64 = 24 * HOUR;
+pub(super) const DAY: i64 = 24 * HOUR;
 const JANUARY_AND_FEBRUARY_2000: i64 = 60;
 
 /// 4714-11-24 BC, and 294277-01-01.
