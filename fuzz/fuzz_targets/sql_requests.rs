@@ -22,7 +22,7 @@ use error::Result;
 use expr::{Accumulator, Expr, Folder, satisfies};
 use libfuzzer_sys::fuzz_target;
 use mini_sql::*;
-use plan::{Parameters, Plan, Search, Span, Task};
+use plan::{Input, Parameters, Plan, Search, Span, Task};
 use protocol::{CopyText, Request, Response, Severity, Startup};
 use quorate_fuzz::with_memory_limit;
 use sql::{Definition, Query, Statement};
@@ -73,7 +73,8 @@ fn run(input: &[u8]) -> Result<()> {
 }
 
 fn task(query: &Query, table: &Arc<Table>) -> Result<Task> {
-    let plan = Plan::new(query, query.source().map(|_| Arc::clone(table)), Parameters::Open(&[]))?;
+    let tables: Vec<_> = query.sources().map(|_| Arc::clone(table)).collect();
+    let plan = Plan::new(query, &tables, Parameters::Open(&[]))?;
     let parameters = plan.parameters.iter().map(|data_type| Value::parse("1", *data_type));
     plan.task(&mut Folder::new(&parameters.collect::<Result<Vec<_>>>()?, 0))
 }
@@ -85,6 +86,7 @@ fn evaluate(task: &Task) -> Result<()> {
         }
         match task {
             Task::Select(selection) => {
+                let row = &join_with_itself(&selection.input, row)?;
                 let mut totals = Vec::new();
                 for aggregate in selection.aggregates.iter().flatten() {
                     let mut accumulator = Accumulator::new(aggregate);
@@ -108,6 +110,21 @@ fn evaluate(task: &Task) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn join_with_itself(input: &Input, row: &[Value]) -> Result<Vec<Value>> {
+    let Input::Join(steps) = input else { return Ok(row.to_vec()) };
+    let mut joined = Vec::new();
+    for step in steps {
+        check_spans(&step.search, row)?;
+        if let Some(link) = &step.link {
+            let value = link.earlier.evaluate(&joined)?;
+            check_spans(&step.search.among(&link.own, [value].into_iter()), row)?;
+        }
+        joined.extend_from_slice(row);
+        satisfies(&joined, &step.conditions)?;
+    }
+    Ok(joined)
 }
 
 fn check_spans(search: &Search, row: &[Value]) -> Result<()> {

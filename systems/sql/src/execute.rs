@@ -3,6 +3,7 @@
 mod define;
 mod indexes;
 mod inspect;
+mod join;
 mod outcome;
 mod scan;
 mod select;

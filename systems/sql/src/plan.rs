@@ -4,11 +4,12 @@
 //! Query --bind--> Plan --fold, with the parameters--> Task --> the module `execute`
 //! ```
 //!
-//! A prepared statement keeps its plan for as long as its table stays the same. The clauses are
+//! A prepared statement keeps its plan for as long as its tables stay the same. The clauses are
 //! bound and folded in PostgreSQL's order, so a statement with two mistakes reports the same one.
 
 mod binder;
 mod calls;
+mod join;
 mod operators;
 mod select;
 mod spans;
@@ -18,6 +19,7 @@ mod write;
 use std::sync::Arc;
 
 use self::binder::Binder;
+pub(crate) use self::join::JoinStep;
 pub(crate) use self::select::{Input, Selection, SortKey};
 pub(crate) use self::spans::{Search, Span};
 pub(crate) use self::targets::Field;
@@ -30,7 +32,7 @@ use crate::value::DataType;
 
 #[derive(Debug)]
 pub(crate) struct Plan {
-    pub(crate) table: Option<Arc<Table>>,
+    pub(crate) tables: Vec<Arc<Table>>,
     pub(crate) parameters: Vec<DataType>,
     /// The columns of the result, if the statement returns rows.
     pub(crate) fields: Option<Arc<[Field]>>,
@@ -64,15 +66,20 @@ pub(crate) enum Parameters<'a> {
 }
 
 impl Plan {
-    /// `table` is the one that `query` names.
+    /// `tables` are those that `query` names, in its order.
     pub(crate) fn new(
         query: &Query,
-        table: Option<Arc<Table>>,
+        tables: &[Arc<Table>],
         parameters: Parameters<'_>,
     ) -> Result<Self> {
         let mut binder = Binder::new(parameters);
-        if let (Some(source), Some(table)) = (query.source(), &table) {
-            binder.add_scope(source.alias.as_ref().unwrap_or(&source.table), table);
+        for (source, table) in query.sources().zip(tables) {
+            let name = source.alias.as_ref().unwrap_or(&source.table);
+            if binder.scopes.iter().any(|scope| scope.name == *name) {
+                let message = format!("table name \"{name}\" specified more than once");
+                return Err(Code::DuplicateAlias.error(message));
+            }
+            binder.add_scope(name, table);
         }
         let action = match query {
             Query::Select(select) => Action::Select(binder.select(select)?),
@@ -81,7 +88,7 @@ impl Plan {
         };
         let Binder { parameters, fields, weight, .. } = binder;
         check_determined(&parameters)?;
-        Ok(Self { table, parameters, fields, weight, action })
+        Ok(Self { tables: tables.to_vec(), parameters, fields, weight, action })
     }
 
     /// Returns an estimate of the memory that the plan takes, and that each of its tasks takes.
@@ -92,7 +99,7 @@ impl Plan {
 
     pub(crate) fn task(&self, folder: &mut Folder<'_>) -> Result<Task> {
         Ok(match &self.action {
-            Action::Select(select) => Task::Select(select.fold(self.table.as_ref(), folder)?),
+            Action::Select(select) => Task::Select(select.fold(&self.tables, folder)?),
             Action::Insert(insert) => Task::Insert(insert.fold(folder)?),
             Action::Update(update) => Task::Change(update.fold(folder)?),
         })

@@ -18,7 +18,7 @@ pub(crate) use self::expression::{Arithmetic, Comparison, Expression, Form};
 pub(crate) use self::lexer::{Escape, truncated};
 pub(crate) use self::parser::{Script, parse, parse_expression};
 pub(crate) use self::query::{
-    Assignment, Insert, Item, OnConflict, Query, Select, SortKey, Source, Update,
+    Assignment, Insert, Item, Joined, OnConflict, Query, Select, SortKey, Source, Update,
 };
 pub(crate) use self::statement::{
     ColumnDefinition, Control, CopyFrom, CreateIndex, CreateTable, Definition, Level, Modes,

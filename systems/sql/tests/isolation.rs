@@ -47,6 +47,28 @@ async fn a_scan_conflicts_with_a_row_that_it_has_not_returned() {
 }
 
 #[tokio::test]
+async fn a_join_conflicts_with_a_new_partner_of_its_rows() {
+    let cluster = start(1, &[]).await;
+    let [mut first, mut second] = [connect(&cluster, 1).await, connect(&cluster, 1).await];
+    first.run("CREATE TABLE t (id int); CREATE TABLE u (id int PRIMARY KEY)").await;
+    first.run("INSERT INTO t VALUES (1)").await;
+    let join = "BEGIN; SELECT * FROM t JOIN u ON u.id = t.id; INSERT INTO t VALUES (NULL)";
+
+    // The join has looked up only the key 1.
+    second.run(join).await;
+    first.run("INSERT INTO u VALUES (2)").await;
+    second.run("COMMIT").await;
+
+    second.run(join).await;
+    first.run("INSERT INTO u VALUES (1)").await;
+    assert_eq!(second.error("COMMIT").await, "40001");
+
+    // Above the limit for lookups, the join scans.
+    first.run(&format!("INSERT INTO t VALUES {}", values(2..1100))).await;
+    assert_eq!(first.rows("SELECT u.id FROM t JOIN u ON u.id = t.id ORDER BY 1").await, "1 2");
+}
+
+#[tokio::test]
 async fn an_insert_never_replaces_a_row() {
     let cluster = start(1, &[]).await;
     let [mut first, mut second] = [connect(&cluster, 1).await, connect(&cluster, 1).await];

@@ -75,6 +75,8 @@ async fn results_sorts_rows_and_keys_have_limits() {
         format!("SELECT '' IN ({})", ["''::char(1000000)"; 70].join(", ")),
         format!("INSERT INTO k VALUES ('{long_key}')"),
         "INSERT INTO k VALUES ('a', 'b', 'c')".to_owned(),
+        "SELECT count(*) FROM t a, t b, t c, t d".to_owned(),
+        format!("SELECT count(*) FROM k{}", ", k".repeat(16)),
         "SELECT 1e999 * 10 AS above_the_limit".to_owned(),
         "SELECT 1e-1000 * 0.1 AS above_the_limit".to_owned(),
         "SELECT 1e99999999999 AS above_the_limit".to_owned(),

@@ -8,8 +8,9 @@ use quorate_shards::{KeyRange, RangeInfo};
 use super::write::valid_key;
 use super::{Outcome, ResultSet};
 use crate::error::{Code, Result};
+use crate::expr::Expr;
 use crate::node::Node;
-use crate::plan::{Field, Insertion, Search, Selection, Span, Task};
+use crate::plan::{Field, Input, Insertion, JoinStep, Search, Selection, Span, Task};
 use crate::protocol::Formats;
 use crate::table::{Index, Table, key};
 use crate::transaction::Transaction;
@@ -71,6 +72,9 @@ pub(crate) async fn explain(node: &Node, task: &Task, formats: &Formats) -> Resu
     let mut lines = vec![task.verb().to_lowercase()];
     if let Task::Select(selection) = task {
         lines.extend(steps(selection));
+        if let Input::Join(steps) = &selection.input {
+            lines.extend(joins(steps, &ranges));
+        }
     }
     if let Task::Insert(insertion) = task {
         lines.push(format!("write {}", insertion.table.name));
@@ -81,12 +85,7 @@ pub(crate) async fn explain(node: &Node, task: &Task, formats: &Formats) -> Resu
         }
     }
     if let Some(search) = task.search() {
-        let Search { table, index, .. } = search;
-        lines.push(match index {
-            Some(index) => format!("read {} by index {}", table.name, table.indexes[*index].name),
-            None => format!("read {}", table.name),
-        });
-        lines.extend(places(&search.table, &search.spans, &ranges));
+        lines.extend(reads(search, &ranges));
     }
     let mut rows = ResultSet::new(explain_fields(), formats, &node.memory);
     for line in lines {
@@ -105,6 +104,31 @@ fn steps(selection: &Selection) -> impl Iterator<Item = String> {
         selection.aggregates.is_some().then(|| "aggregate".to_owned()),
     ];
     steps.into_iter().flatten()
+}
+
+/// The spans of a linked table are an upper bound, because the earlier rows narrow them.
+fn joins(steps: &[JoinStep], ranges: &[RangeInfo]) -> Vec<String> {
+    let mut lines = reads(&steps[0].search, ranges);
+    for JoinStep { search, link, .. } in &steps[1..] {
+        lines.push(match link.as_ref().map(|link| &link.own) {
+            Some(Expr::Column(column)) => {
+                format!("join by equal values of {}", search.table.columns[*column].name)
+            }
+            Some(_) => "join by equal values".to_owned(),
+            None => "join all pairs".to_owned(),
+        });
+        lines.extend(reads(search, ranges));
+    }
+    lines
+}
+
+fn reads(search: &Search, ranges: &[RangeInfo]) -> Vec<String> {
+    let Search { table, index, spans, .. } = search;
+    let heading = match index {
+        Some(index) => format!("read {} by index {}", table.name, table.indexes[*index].name),
+        None => format!("read {}", table.name),
+    };
+    [heading].into_iter().chain(places(table, spans, ranges)).collect()
 }
 
 fn new_keys(insertion: &Insertion) -> Vec<Span> {

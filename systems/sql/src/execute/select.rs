@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use super::join::join;
 use super::outcome::{self, ResultSet};
 use super::scan::Scan;
 use crate::error::{Code, Result};
@@ -18,10 +19,18 @@ pub(super) async fn select(
     weight: usize,
     result: &mut ResultSet,
 ) -> Result<()> {
-    let Input::Table(search) = &selection.input else {
-        return select_constants(selection, result, &transaction.node.memory);
-    };
     let mut output = Output::new(selection, result, &transaction.node.memory);
+    let search = match &selection.input {
+        Input::Table(search) => search,
+        Input::Join(steps) => {
+            Box::pin(join(transaction, steps, weight, &mut output)).await?;
+            return output.finish();
+        }
+        Input::Constant { .. } => {
+            return select_constants(selection, result, &transaction.node.memory);
+        }
+    };
+
     let reads_all = selection.aggregates.is_some() || !selection.order.is_empty();
     let mut scan = Scan::new(search, output.end().filter(|_| !reads_all), weight);
     while !output.is_complete()
@@ -64,14 +73,14 @@ pub(super) fn project(outputs: &[Expr], row: &[Value]) -> Result<Vec<Value>> {
 pub(super) fn hold(memory: &mut Reservation, bytes: usize) -> Result<()> {
     if bytes > HELD_BYTES_MAX {
         return Err(Code::LimitExceeded.error(format!(
-            "a statement needs more than {} MiB to sort or collect rows: let it select fewer",
+            "a statement needs more than {} MiB to sort, join or collect rows: let it select fewer",
             HELD_BYTES_MAX >> 20
         )));
     }
     memory.resize(bytes)
 }
 
-struct Output<'a> {
+pub(super) struct Output<'a> {
     selection: &'a Selection,
     result: &'a mut ResultSet,
     accumulators: Vec<Accumulator<'a>>,
@@ -102,7 +111,7 @@ impl<'a> Output<'a> {
         }
     }
 
-    fn push(&mut self, input: &[Value]) -> Result<()> {
+    pub(super) fn push(&mut self, input: &[Value]) -> Result<()> {
         if self.selection.aggregates.is_none() {
             return self.add_row(input);
         }
@@ -127,7 +136,7 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    fn is_complete(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         Some(self.result.count()) == self.selection.limit
     }
 

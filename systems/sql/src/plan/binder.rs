@@ -23,6 +23,7 @@ pub(super) struct Binder {
     pub(super) weight: usize,
 }
 
+#[derive(Clone)]
 pub(super) struct Scope {
     pub(super) name: String,
     pub(super) table: Arc<Table>,

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::Search;
 use super::binder::Binder;
 use super::targets::{Target, check_width};
+use super::{JoinStep, Search, join};
 use crate::error::{Code, Result};
-use crate::expr::{Aggregate, Expr, Folder};
+use crate::expr::{Aggregate, Expr, Folder, Operator};
 use crate::sql::{self, Expression, Form};
 use crate::table::Table;
 use crate::value::{DataType, Value};
@@ -39,6 +39,8 @@ pub(crate) struct Selection {
 #[derive(Debug)]
 pub(crate) enum Input {
     Table(Search),
+    /// Has a step for each table.
+    Join(Vec<JoinStep>),
     /// Without `FROM`, there is one row without columns, unless `WHERE` refuses it.
     Constant {
         has_row: bool,
@@ -56,10 +58,16 @@ pub(crate) struct SortKey {
 
 impl Binder {
     pub(super) fn select(&mut self, select: &sql::Select) -> Result<Select> {
-        let sql::Select { is_distinct, items, source: _, as_of: _, filter, order, limit, offset } =
+        let sql::Select { is_distinct, items, from, as_of: _, filter, order, limit, offset } =
             select;
+        let mut conditions = self.join_conditions(from)?;
         let mut targets = self.targets(items)?;
-        let filter = self.filter(filter.as_ref())?;
+        // In an inner join, ON means the same as WHERE.
+        conditions.extend(self.filter(filter.as_ref())?);
+        let filter = match conditions.len() {
+            0 | 1 => conditions.pop(),
+            _ => Some(Expr::Call(Operator::And, conditions)),
+        };
         let order = self.order(order, &mut targets)?;
         if *is_distinct {
             if targets.iter().any(|target| target.name.is_none()) {
@@ -152,16 +160,13 @@ fn find_named(key: &Expression, targets: &[Target]) -> Result<Option<usize>> {
 }
 
 impl Select {
-    pub(super) fn fold(
-        &self,
-        table: Option<&Arc<Table>>,
-        folder: &mut Folder<'_>,
-    ) -> Result<Selection> {
+    pub(super) fn fold(&self, tables: &[Arc<Table>], folder: &mut Folder<'_>) -> Result<Selection> {
         let mut outputs = folder.fold_all(&self.outputs)?;
         let conditions = folder.conditions(self.filter.as_ref())?;
-        let input = match table {
-            Some(table) => Input::Table(Search::new(table, conditions)),
-            None => Input::Constant { has_row: conditions.is_empty() },
+        let input = match tables {
+            [] => Input::Constant { has_row: conditions.is_empty() },
+            [table] => Input::Table(Search::new(table, conditions)),
+            _ => Input::Join(join::steps(tables, conditions)),
         };
         let offset = folder.value(&self.offset)?;
         let limit = folder.value(&self.limit)?;

@@ -53,6 +53,14 @@ impl Search {
         }
         Self { table, index, spans: best.spans, conditions }
     }
+
+    /// Returns the search for those rows in which `expr` has one of the ascending `values`.
+    pub(crate) fn among(&self, expr: &Expr, values: impl Iterator<Item = Value>) -> Self {
+        let operands = [expr.clone()].into_iter().chain(values.map(Expr::Constant)).collect();
+        let mut conditions = self.conditions.clone();
+        conditions.push(Expr::Call(Operator::In, operands));
+        Self::new(&self.table, conditions)
+    }
 }
 
 impl Span {

@@ -1,7 +1,5 @@
 //! The columns of a result.
 
-use std::sync::Arc;
-
 use super::binder::{Binder, Typed};
 use crate::error::{Code, Result};
 use crate::expr::Expr;
@@ -67,16 +65,19 @@ impl Binder {
     }
 
     fn expand_star(&mut self, qualifier: Option<&str>, targets: &mut Vec<Target>) -> Result<()> {
-        let scope = match (qualifier, self.scopes.first()) {
-            (Some(name), _) => self.scope(name)?,
-            (None, Some(scope)) => scope,
-            (None, None) => return Err(Code::Syntax.error("SELECT * needs a table")),
+        let scopes = match qualifier {
+            Some(name) => vec![self.scope(name)?.clone()],
+            None if self.scopes.is_empty() => {
+                return Err(Code::Syntax.error("SELECT * needs a table"));
+            }
+            None => self.scopes.clone(),
         };
-        let table = Arc::clone(&scope.table);
-        self.add_weight(table.columns.len())?;
-        for column in &table.columns {
-            let typed = self.column(None, &column.name)?;
-            targets.push(Target { name: Some(column.name.clone()), typed });
+        for scope in scopes {
+            self.add_weight(scope.table.columns.len())?;
+            for column in &scope.table.columns {
+                let typed = self.column(Some(&scope.name), &column.name)?;
+                targets.push(Target { name: Some(column.name.clone()), typed });
+            }
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::Session;
 use super::control::setting_fields;
 use super::prepared::{BYTES_PER_TOKEN, Prepared};
-use super::statements::Call;
+use super::statements::{Call, tables_of};
 use crate::error::{Code, Error, Result};
 use crate::execute::{self, Outcome};
 use crate::memory::{Memory, Reservation};
@@ -195,12 +195,12 @@ impl Session {
 
     /// Plans in the open transaction, because the client relies on the types that result.
     async fn first_plan(&mut self, query: &Query, prepared: &Prepared) -> Result<Plan> {
-        let table = match (query.source(), self.past_transaction(query).await?) {
-            (None, _) => None,
-            (Some(source), Some(mut past)) => Some(past.table(&source.table).await?),
-            (Some(source), None) => Some(self.transaction().await?.table(&source.table).await?),
+        let tables = match (query.sources().count(), self.past_transaction(query).await?) {
+            (0, _) => Vec::new(),
+            (_, Some(mut past)) => tables_of(query, &mut past).await?,
+            (_, None) => tables_of(query, self.transaction().await?).await?,
         };
-        Plan::new(query, table, Parameters::Open(&prepared.parameters))
+        Plan::new(query, &tables, Parameters::Open(&prepared.parameters))
     }
 
     fn check_usable(&self, prepared: &Prepared) -> Result<()> {

@@ -29,13 +29,13 @@ impl Prepared {
         Self { statement, parameters: Vec::new(), fields: None, plan: Mutex::new(None), bytes: 0 }
     }
 
-    /// Returns the plan of `query`, which is this statement, and plans again for another `table`.
-    pub(super) fn plan(&self, query: &Query, table: Option<Arc<Table>>) -> Result<Arc<Plan>> {
+    /// Returns the plan of `query`, which is this statement, and plans again for other `tables`.
+    pub(super) fn plan(&self, query: &Query, tables: &[Arc<Table>]) -> Result<Arc<Plan>> {
         let mut last = self.plan.lock();
-        if let Some(plan) = last.as_ref().filter(|plan| plan.table == table) {
+        if let Some(plan) = last.as_ref().filter(|plan| plan.tables == tables) {
             return Ok(Arc::clone(plan));
         }
-        let plan = Plan::new(query, table, Parameters::Fixed(&self.parameters))?;
+        let plan = Plan::new(query, tables, Parameters::Fixed(&self.parameters))?;
         let is_explained = matches!(self.statement, Some(Statement::Explain(_)));
         if self.fields.is_some() && !is_explained && plan.fields != self.fields {
             return Err(Code::Unsupported.error("cached plan must not change result type"));

@@ -1,6 +1,7 @@
 //! Runs one statement, and repeats it after a conflict where that is safe.
 
 use std::pin::pin;
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::expr::Folder;
 use crate::plan::{Plan, Task};
 use crate::protocol::Formats;
 use crate::sql::{Query, Statement};
-use crate::table::{key, undefined_table};
+use crate::table::{Table, key, undefined_table};
 use crate::transaction::Transaction;
 use crate::value::Value;
 
@@ -177,7 +178,9 @@ impl Session {
         match &task {
             // `SELECT 1` tests a connection, and works without a majority. In a block, it takes
             // the snapshot as in PostgreSQL.
-            Task::Select(selection) if plan.table.is_none() && self.phase() == Phase::Implicit => {
+            Task::Select(selection)
+                if plan.tables.is_empty() && self.phase() == Phase::Implicit =>
+            {
                 let memory = &self.node.memory;
                 return execute::run_without_table(memory, &plan, selection, call.formats);
             }
@@ -200,17 +203,21 @@ impl Session {
         past: Option<&mut Transaction>,
     ) -> Result<Job> {
         let now = self.block().began_at;
-        let plan_for = |table| Job::new(call.prepared.plan(query, table)?, call.parameters, now);
-        let Some(source) = query.source() else { return plan_for(None) };
+        let plan_for = |tables: &[Arc<Table>]| {
+            Job::new(call.prepared.plan(query, tables)?, call.parameters, now)
+        };
+        let Some(source) = query.sources().next() else { return plan_for(&[]) };
+        let is_join = query.sources().count() > 1;
 
         // The rows of the first statement may even arrive with the snapshot.
         let mut early_guess = None;
         if past.is_none()
+            && !is_join
             && !self.block().has_snapshot()
             && let Some(table) =
                 self.node.tables.guess(&key::definition(&self.last_database, &source.table))
         {
-            let job = plan_for(Some(Arc::clone(&table)));
+            let job = plan_for(slice::from_ref(&table));
             self.block().likely_keys.extend(first_keys(&job));
             early_guess = Some((table, job));
         }
@@ -219,17 +226,21 @@ impl Session {
             Some(past) => past,
             None => self.transaction().await?,
         };
+        if is_join {
+            return plan_for(&Box::pin(tables_of(query, transaction)).await?);
+        }
+
         let (guess, job) = match early_guess {
             Some(planned) => planned,
             None => {
                 let table = transaction.guess_table(&source.table).await?;
-                (Arc::clone(&table), plan_for(Some(table)))
+                (Arc::clone(&table), plan_for(&[table]))
             }
         };
 
         match transaction.find_table(&source.table, &first_keys(&job)).await? {
             Some(table) if table == guess => job,
-            Some(table) => plan_for(Some(table)),
+            Some(table) => plan_for(&[table]),
             None => Err(undefined_table(&source.table)),
         }
     }
@@ -255,6 +266,18 @@ impl Job {
         let task = plan.task(&mut folder)?;
         Ok(Self { bytes: plan.bytes() + folder.text_bytes(), plan, task })
     }
+}
+
+pub(super) async fn tables_of(
+    query: &Query,
+    transaction: &mut Transaction,
+) -> Result<Vec<Arc<Table>>> {
+    let names: Vec<&str> = query.sources().map(|source| source.table.as_str()).collect();
+    let mut tables = Vec::new();
+    for name in names {
+        tables.push(transaction.table(name).await?);
+    }
+    Ok(tables)
 }
 
 /// The error of a job counts only once its definition is confirmed.

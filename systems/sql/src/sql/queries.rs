@@ -4,7 +4,8 @@ use super::keywords::NEED_AS;
 use super::lexer::Token;
 use super::parser::Parser;
 use super::{
-    Assignment, Expression, Form, Insert, Item, OnConflict, Query, Select, SortKey, Source, Update,
+    Assignment, Expression, Form, Insert, Item, Joined, OnConflict, Query, Select, SortKey, Source,
+    Update,
 };
 use crate::error::{Code, Error, Result};
 
@@ -33,15 +34,11 @@ impl Parser<'_> {
         }
         self.refuse(&["into"], "SELECT INTO")?;
         if self.eat("from") {
-            self.refuse(&["(", "lateral"], "subqueries")?;
-            select.source = Some(self.source()?);
-            self.refuse(&["("], "functions and lists of columns in FROM")?;
-            self.refuse(&[",", "join", "inner", "left", "right", "full"], "joins")?;
-            self.refuse(&["cross", "natural"], "joins")?;
+            select.from = self.joined_tables()?;
             select.as_of = self.as_of()?;
         }
         select.filter = self.filter()?;
-        self.refuse_keywords(&["tablesample", "group by", "having", "window"])?;
+        self.refuse_keywords(&["group by", "having", "window"])?;
         self.refuse_keywords(&["union", "intersect", "except"])?;
         if self.eat("order by") {
             select.order = self.list(Self::sort_key)?;
@@ -50,6 +47,41 @@ impl Parser<'_> {
         self.refuse(&["fetch"], "FETCH; use LIMIT")?;
         self.refuse(&["for"], "locking clauses such as FOR UPDATE")?;
         Ok(select)
+    }
+
+    fn joined_tables(&mut self) -> Result<Vec<Joined>> {
+        let mut tables = Vec::new();
+        loop {
+            self.refuse(&["left", "right", "full"], "outer joins")?;
+            self.refuse(&["natural"], "NATURAL JOIN; use ON")?;
+            let is_first = tables.is_empty();
+            let needs_condition = !is_first && self.eat_any(&["join", "inner join"]);
+            let follows_join = needs_condition || (!is_first && self.eat("cross join"));
+            if !is_first && !follows_join && !self.eat(",") {
+                return Ok(tables);
+            }
+            if tables.len() == TABLES_MAX {
+                let message = format!("a query can join at most {TABLES_MAX} tables");
+                return Err(Code::LimitExceeded.error(message));
+            }
+
+            self.refuse(&["(", "lateral"], "subqueries")?;
+            let source = self.source()?;
+            self.refuse(&["("], "functions and lists of columns in FROM")?;
+            self.refuse_keywords(&["tablesample"])?;
+            let condition = if needs_condition { Some(self.join_condition()?) } else { None };
+            tables.push(Joined { source, follows_join, condition });
+        }
+    }
+
+    fn join_condition(&mut self) -> Result<Expression> {
+        self.refuse(&["using"], "JOIN with USING; use ON")?;
+        self.refuse(
+            &["join", "inner", "cross", "left", "right", "full", "natural"],
+            "nested joins",
+        )?;
+        self.expect("on")?;
+        self.expression()
     }
 
     pub(super) fn as_of(&mut self) -> Result<Option<String>> {
@@ -161,13 +193,13 @@ impl Parser<'_> {
         let source = self.source()?;
         self.expect("set")?;
         let assignments = Some(self.list(Self::assignment)?);
-        self.refuse(&["from"], "joins")?;
+        self.refuse(&["from"], "joins in UPDATE")?;
         Ok(Update { source, assignments, filter: self.filter()?, returning: self.returning()? })
     }
 
     fn delete(&mut self) -> Result<Update> {
         let source = self.source()?;
-        self.refuse(&["using"], "joins")?;
+        self.refuse(&["using"], "joins in DELETE")?;
         let filter = self.filter()?;
         Ok(Update { source, assignments: None, filter, returning: self.returning()? })
     }
@@ -195,3 +227,5 @@ impl Parser<'_> {
         if self.eat("returning") { self.list(Self::item) } else { Ok(Vec::new()) }
     }
 }
+
+const TABLES_MAX: usize = 16;

@@ -13,7 +13,7 @@ pub(crate) enum Query {
 pub(crate) struct Select {
     pub(crate) is_distinct: bool,
     pub(crate) items: Vec<Item>,
-    pub(crate) source: Option<Source>,
+    pub(crate) from: Vec<Joined>,
     /// The text after `AS OF SYSTEM TIME`.
     pub(crate) as_of: Option<String>,
     pub(crate) filter: Option<Expression>,
@@ -56,6 +56,15 @@ pub(crate) struct Source {
     pub(crate) alias: Option<String>,
 }
 
+/// A table of `FROM`.
+#[derive(Debug)]
+pub(crate) struct Joined {
+    pub(crate) source: Source,
+    /// Whether `JOIN` precedes it, and not `FROM` or a comma.
+    pub(crate) follows_join: bool,
+    pub(crate) condition: Option<Expression>,
+}
+
 /// An entry of `SELECT` or `RETURNING`.
 #[derive(Debug)]
 pub(crate) enum Item {
@@ -77,12 +86,13 @@ pub(crate) struct Assignment {
 }
 
 impl Query {
-    pub(crate) const fn source(&self) -> Option<&Source> {
-        match self {
-            Self::Select(select) => select.source.as_ref(),
-            Self::Insert(insert) => Some(&insert.source),
-            Self::Update(update) => Some(&update.source),
-        }
+    pub(crate) fn sources(&self) -> impl Iterator<Item = &Source> {
+        let (target, from) = match self {
+            Self::Select(select) => (None, &select.from[..]),
+            Self::Insert(insert) => (Some(&insert.source), &[][..]),
+            Self::Update(update) => (Some(&update.source), &[][..]),
+        };
+        target.into_iter().chain(from.iter().map(|joined| &joined.source))
     }
 
     pub(crate) fn as_of(&self) -> Option<&str> {
