@@ -1,10 +1,12 @@
 //! Runs statements in a transaction.
 
 mod define;
+mod foreign_keys;
 mod indexes;
 mod inspect;
 mod join;
 mod outcome;
+mod references;
 mod scan;
 mod select;
 mod write;
@@ -15,6 +17,7 @@ pub(crate) use self::define::define;
 pub(crate) use self::inspect::{explain, explain_fields, range_fields, table_fields};
 pub(crate) use self::inspect::{show_ranges, show_tables};
 pub(crate) use self::outcome::{Outcome, ResultSet};
+pub(crate) use self::references::References;
 pub(crate) use self::write::Writer;
 use crate::error::Result;
 use crate::memory::Memory;
@@ -37,11 +40,15 @@ pub(crate) async fn run(
         }
         Task::Insert(insertion) => {
             let mut writer = Writer::new(transaction, &insertion.table)?;
-            writer.insert_all(insertion, plan.weight, &mut rows).await?
+            let count = writer.insert_all(insertion, plan.weight, &mut rows).await?;
+            writer.finish().await?;
+            count
         }
         Task::Change(change) => {
             let mut writer = Writer::new(transaction, &change.search.table)?;
-            writer.change_all(change, plan.weight, &mut rows).await?
+            let count = writer.change_all(change, plan.weight, &mut rows).await?;
+            writer.finish().await?;
+            count
         }
     };
     let rows = plan.fields.is_some().then_some(rows);

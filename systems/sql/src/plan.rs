@@ -21,7 +21,7 @@ use std::sync::Arc;
 use self::binder::Binder;
 pub(crate) use self::join::JoinStep;
 pub(crate) use self::select::{Input, Selection, SortKey};
-pub(crate) use self::spans::{Search, Span};
+pub(crate) use self::spans::{Search, Span, comparable_column};
 pub(crate) use self::targets::Field;
 pub(crate) use self::write::{Arbiters, Change, Draw, Insertion, Resolution, Setter, default_of};
 use crate::error::{Code, Result};

@@ -22,5 +22,5 @@ pub(crate) use self::query::{
 };
 pub(crate) use self::statement::{
     ColumnDefinition, Control, CopyFrom, CreateIndex, CreateTable, Definition, Level, Modes,
-    Statement, Unique,
+    Reference, Statement, Unique,
 };

@@ -1,11 +1,13 @@
 //! The definition of a table.
 
+mod foreign_key;
 pub(crate) mod index;
 pub(crate) mod key;
 mod row;
 mod stored;
 mod varint;
 
+pub(crate) use self::foreign_key::ForeignKey;
 pub(crate) use self::index::{Index, IndexKind};
 use crate::error::{Code, Error, Result};
 use crate::sql::ColumnDefinition;
@@ -20,6 +22,9 @@ pub(crate) struct Table {
     /// The positions of the columns of the primary key. Without any, rows have hidden keys.
     pub(crate) key: Vec<usize>,
     pub(crate) indexes: Vec<Index>,
+    pub(crate) foreign_keys: Vec<ForeignKey>,
+    /// The names of the tables that have a foreign key to this one.
+    pub(crate) children: Vec<String>,
 }
 
 impl Table {
@@ -50,6 +55,12 @@ impl Table {
     /// Returns the ids under which the table stores keys.
     pub(crate) fn ids(&self) -> impl Iterator<Item = u32> {
         [self.id].into_iter().chain(self.indexes.iter().map(|index| index.id))
+    }
+
+    /// Returns whether the primary key or an index has `column`.
+    pub(crate) fn is_in_a_key(&self, column: usize) -> bool {
+        let is_indexed = self.indexes.iter().any(|index| index.columns.contains(&column));
+        is_indexed || self.key.contains(&column)
     }
 
     pub(crate) fn key_name(&self) -> String {
@@ -266,6 +277,26 @@ mod tests {
                 let key = |row| with_one_type(data_type).key_of(row).unwrap().to_vec();
                 assert!(pair[0] < pair[1] && key::after(key(pair)) <= key(&pair[1..]), "{pair:?}");
             }
+        }
+    }
+
+    #[test]
+    fn both_sides_of_a_foreign_key_have_the_second_version() {
+        let body = &table().encode()[1..];
+        let parent = Table { children: vec!["c".to_owned()], ..table() };
+        let key = ForeignKey {
+            name: "f".to_owned(),
+            columns: vec![5],
+            parent: "p".to_owned(),
+            parent_columns: vec![9],
+        };
+        let child = Table { foreign_keys: vec![key], ..table() };
+        for (table, addition) in
+            [(child, &b"\x03\x02f\x01\x05\x02p\x01\x09"[..]), (parent, b"\x04\x02c")]
+        {
+            let stored = [b"\x02", body, addition].concat();
+            assert_eq!(table.encode(), stored);
+            assert_eq!(Table::decode(&stored).unwrap(), table);
         }
     }
 

@@ -199,13 +199,24 @@ impl Transaction {
     /// Makes the commit fail, at every level, if another transaction changes the definition.
     /// Otherwise rows could be committed to a table that is gone.
     pub(crate) fn pin_definition(&mut self, name: &str) -> Result<()> {
-        self.keys.validate(self.definition_key(name))?;
+        self.pin(&self.definition_key(name))
+    }
+
+    /// Makes the commit fail, at every level, if another transaction writes `key`.
+    pub(crate) fn pin(&mut self, key: &[u8]) -> Result<()> {
+        self.keys.validate(key)?;
+        self.count_memory()
+    }
+
+    /// Like [`pin`](Self::pin), for all of `keys`, including new ones.
+    pub(crate) fn pin_range(&mut self, keys: KeyRange) -> Result<()> {
+        self.keys.validate_range(keys)?;
         self.count_memory()
     }
 
     /// Makes the commit fail, at every level, if another transaction writes a row of `table`.
     pub(crate) fn pin_rows(&mut self, table: &Table) -> Result<()> {
-        Ok(self.keys.validate_range(key::span(&key::rows(table.id)))?)
+        self.pin_range(key::span(&key::rows(table.id)))
     }
 
     /// Reads `rows` in one round trip, so that [`get`](Self::get) needs none for them.

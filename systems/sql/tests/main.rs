@@ -5,6 +5,7 @@ mod collection;
 mod copy;
 mod databases;
 mod faults;
+mod foreign_keys;
 mod history;
 mod indexes;
 mod isolation;

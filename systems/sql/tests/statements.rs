@@ -21,7 +21,8 @@ use crate::kit::{Server, Session, connect, lines, start};
 #[tokio::test]
 async fn statements_are_answered_like_postgres() {
     let server = Server::start().await;
-    let names = "expressions types select write tables sessions indexes scalars serial joins";
+    let names =
+        "expressions types select write tables sessions indexes scalars serial joins references";
     for name in names.split(' ') {
         run(&format!("like_postgres/{name}.txt"), server.connect().await, false).await;
     }

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::foreign_keys::{add_foreign_key, leave_parents};
 use super::indexes::{add_unique, create_index, drop_index, duplicate_relation, find_relation};
 use super::scan::Scan;
 use super::{Outcome, Writer};
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::plan::{Search, default_of};
 use crate::sql::{CreateTable, Definition};
 use crate::table::{SYSTEM_COLUMNS, Table, duplicate_column};
@@ -16,15 +17,12 @@ pub(crate) async fn define(transaction: &mut Transaction, it: &Definition) -> Re
     let mut outcome = Outcome::new(it.tag());
     match it {
         Definition::Create(create) => create_table(transaction, create, &mut outcome).await?,
-        Definition::Drop { tables, if_exists } => {
+        Definition::Drop { tables, if_exists, cascades } => {
             for name in distinct(tables) {
                 transaction.pin_definition(name)?;
                 let missing = format!("table \"{name}\" does not exist");
                 match transaction.find_table(name, &[]).await? {
-                    Some(table) => {
-                        transaction.drop_table(&table)?;
-                        transaction.drop_sequences(&table)?;
-                    }
+                    Some(table) => drop_table(transaction, &table, tables, *cascades).await?,
                     None if *if_exists => outcome.skip(Code::Notice.error(missing)),
                     None => return Err(Code::UndefinedTable.error(missing)),
                 }
@@ -51,7 +49,7 @@ pub(crate) async fn define(transaction: &mut Transaction, it: &Definition) -> Re
         },
         Definition::Truncate { tables, restarts } => {
             for name in distinct(tables) {
-                truncate(transaction, name, *restarts).await?;
+                truncate(transaction, name, tables, *restarts).await?;
             }
         }
         Definition::AddPrimaryKey { table, columns } => {
@@ -68,7 +66,7 @@ async fn create_table(
     create: &CreateTable,
     outcome: &mut Outcome,
 ) -> Result<()> {
-    let CreateTable { name, if_not_exists, columns, primary_keys, uniques } = create;
+    let CreateTable { name, if_not_exists, columns, primary_keys, uniques, references } = create;
     let exists = find_relation(transaction, name).await?.is_some();
     if exists && *if_not_exists {
         outcome.skip(duplicate_relation(name));
@@ -100,14 +98,47 @@ async fn create_table(
     for unique in uniques {
         add_unique(transaction, &mut table, unique).await?;
     }
+    for reference in references {
+        add_foreign_key(transaction, &mut table, reference).await?;
+    }
 
     transaction.pin_database().await?;
     transaction.create_table(table).await?;
     Ok(())
 }
 
-async fn truncate(transaction: &mut Transaction, name: &str, restarts: bool) -> Result<()> {
+/// The statement drops `all` of these tables.
+async fn drop_table(
+    transaction: &mut Transaction,
+    table: &Table,
+    all: &[String],
+    cascades: bool,
+) -> Result<()> {
+    if let Some(child) = table.children.iter().find(|child| !all.contains(child)) {
+        if cascades {
+            return Err(Error::unsupported(format!("CASCADE to the foreign key of {child}")));
+        }
+        let message = format!("cannot drop table {}: {child} refers to it", table.name);
+        return Err(Code::DependentObjects.error(message));
+    }
+    transaction.drop_table(table)?;
+    transaction.drop_sequences(table)?;
+    leave_parents(transaction, table).await
+}
+
+/// The statement truncates `all` of these tables.
+async fn truncate(
+    transaction: &mut Transaction,
+    name: &str,
+    all: &[String],
+    restarts: bool,
+) -> Result<()> {
     let mut table = Arc::unwrap_or_clone(transaction.table(name).await?);
+    if let Some(child) = table.children.iter().find(|child| !all.contains(child)) {
+        return Err(Error::unsupported(format!(
+            "truncating {name} without {child}, which refers to it"
+        )));
+    }
     transaction.drop_table(&table)?;
     if restarts {
         transaction.drop_sequences(&table)?;
@@ -143,7 +174,8 @@ async fn add_primary_key(
             writer.insert_batch(vec![found.row]).await?;
         }
     }
-    null_violation
+    null_violation?;
+    writer.finish().await
 }
 
 fn distinct(names: &[String]) -> Vec<&String> {

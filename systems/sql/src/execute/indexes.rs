@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::foreign_keys::serves_children;
 use super::scan::Scan;
 use super::{Outcome, Writer};
 use crate::error::{Code, Error, Result};
@@ -59,7 +60,7 @@ pub(super) async fn drop_index(transaction: &mut Transaction, name: &str) -> Res
     let mut table = Arc::unwrap_or_clone(table);
     let position = table.indexes.iter().position(|index| index.name == name);
     let index = table.indexes.remove(position.ok_or_else(|| Error::corrupted("index name"))?);
-    if index.kind == IndexKind::Constraint {
+    if index.kind == IndexKind::Constraint || !serves_children(transaction, &table).await? {
         return Err(is_required(name));
     }
     transaction.drop_index(&index)?;

@@ -23,6 +23,8 @@ pub(super) struct Scan<'a> {
     named: VecDeque<Bytes>,
     page_keys: usize,
     effort_per_row: usize,
+    /// Whether the commit validates all that the scan reads, at every level.
+    pins: bool,
 }
 
 #[derive(Default)]
@@ -42,7 +44,13 @@ impl<'a> Scan<'a> {
             named: VecDeque::new(),
             page_keys: wanted.unwrap_or(usize::MAX).clamp(1, PAGE_KEYS_MAX),
             effort_per_row: weight + search.table.columns.len(),
+            pins: false,
         }
+    }
+
+    /// Returns a scan whose result must still hold when its transaction commits.
+    pub(super) fn pinning(search: &'a Search) -> Self {
+        Self { pins: true, ..Self::new(search, None, 0) }
     }
 
     pub(super) async fn next(&mut self, transaction: &mut Transaction) -> Result<Option<Found>> {
@@ -74,7 +82,7 @@ impl<'a> Scan<'a> {
 
     async fn read_named(&mut self, transaction: &mut Transaction) -> Result<()> {
         let keys: Vec<Bytes> = self.named.drain(..self.named.len().min(FETCH_KEYS_MAX)).collect();
-        transaction.fetch(keys.clone()).await?;
+        self.fetch(transaction, &keys).await?;
         for key in keys {
             let value = transaction.get(&key).await?.ok_or_else(missing_row)?;
             self.page.push_back((key, value));
@@ -86,7 +94,7 @@ impl<'a> Scan<'a> {
         let keys = self.spans.iter().take(FETCH_KEYS_MAX).map_while(Span::key);
         let keys: Vec<Bytes> = keys.cloned().collect();
         self.spans = &self.spans[keys.len()..];
-        transaction.fetch(keys.clone()).await?;
+        self.fetch(transaction, &keys).await?;
         for key in keys {
             if let Some(value) = transaction.get(&key).await? {
                 self.page.push_back((key, value));
@@ -95,7 +103,19 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
+    async fn fetch(&self, transaction: &mut Transaction, keys: &[Bytes]) -> Result<()> {
+        if self.pins {
+            for key in keys {
+                transaction.pin(key)?;
+            }
+        }
+        transaction.fetch(keys.to_vec()).await
+    }
+
     async fn read_range(&mut self, transaction: &mut Transaction, range: &KeyRange) -> Result<()> {
+        if self.pins && self.resume.is_none() {
+            transaction.pin_range(range.clone())?;
+        }
         let start = self.resume.take().unwrap_or_else(|| range.start.clone());
         let keys = KeyRange { start, end: range.end.clone() };
         let page = transaction.scan(keys, self.page_keys).await?;

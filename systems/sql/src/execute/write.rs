@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::ResultSet;
 use super::scan::{Found, Scan};
 use super::select::{hold, project};
+use super::{References, ResultSet};
 use crate::error::{Code, Result};
 use crate::expr::{Expr, satisfies};
 use crate::plan::{Arbiters, Change, Draw, Insertion, Resolution, Setter};
@@ -15,18 +15,28 @@ use crate::table::{Index, Table};
 use crate::transaction::{FETCH_KEYS_MAX, Transaction};
 use crate::value::{Value, check_size, row_bytes};
 
-/// The writes of one statement to one table.
+/// The writes of one statement to one table, which ends with [`finish`](Self::finish).
 pub(crate) struct Writer<'a> {
     pub(super) transaction: &'a mut Transaction,
     table: &'a Table,
     /// The keys that an upsert has written. It may not change them a second time.
     written: BTreeSet<Bytes>,
+    pub(crate) references: References,
 }
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(transaction: &'a mut Transaction, table: &'a Table) -> Result<Self> {
         transaction.pin_definition(&table.name)?;
-        Ok(Self { transaction, table, written: BTreeSet::new() })
+        let references = References::new(table, &transaction.node.memory);
+        Ok(Self { transaction, table, written: BTreeSet::new(), references })
+    }
+
+    /// Checks the foreign keys. Until now, rows could refer to later rows of the statement.
+    pub(crate) async fn finish(self) -> Result<()> {
+        if self.references.is_empty() {
+            return Ok(());
+        }
+        Box::pin(self.references.check(self.transaction, self.table)).await
     }
 
     /// Inserts at most [`FETCH_KEYS_MAX`] rows, whose keys must be new.
@@ -92,7 +102,7 @@ impl<'a> Writer<'a> {
         result: &mut ResultSet,
     ) -> Result<usize> {
         let mut setters = change.setters.iter().flatten();
-        let moves_rows = setters.any(|setter| self.is_in_a_key(setter.column));
+        let moves_rows = setters.any(|setter| self.table.is_in_a_key(setter.column));
         let mut scan = Scan::new(&change.search, None, weight + WRITE_EFFORT);
         let mut count = 0;
         let mut held = Vec::new();
@@ -218,10 +228,11 @@ impl<'a> Writer<'a> {
         for index in &self.table.indexes {
             self.add_entry(index, key, row).await?;
         }
-        Ok(())
+        self.references.record(self.table, None, Some(row))
     }
 
     fn remove(&mut self, old: &Found) -> Result<()> {
+        self.references.record(self.table, Some(&old.row), None)?;
         for index in &self.table.indexes {
             self.transaction.delete(&self.table.entry_of(index, &old.row, &old.key)?)?;
         }
@@ -247,6 +258,7 @@ impl<'a> Writer<'a> {
                 self.add_entry(index, &key, row).await?;
             }
         }
+        self.references.record(table, Some(&old.row), Some(row))?;
         Ok(key)
     }
 
@@ -278,11 +290,6 @@ impl<'a> Writer<'a> {
             );
         }
         self.transaction.fetch(keys).await
-    }
-
-    fn is_in_a_key(&self, column: usize) -> bool {
-        let is_indexed = self.table.indexes.iter().any(|index| index.columns.contains(&column));
-        is_indexed || self.table.key.contains(&column)
     }
 
     /// Returns the row with which `input` begins, after the `setters`.

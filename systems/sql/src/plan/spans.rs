@@ -10,7 +10,7 @@ use quorate_shards::KeyRange;
 use crate::expr::{Expr, Operator};
 use crate::sql::Comparison;
 use crate::table::{Index, Table, index, key};
-use crate::value::{Category, DataType, Value};
+use crate::value::{Cast, Category, Coercion, DataType, Value};
 
 /// The rows that a statement reads.
 #[derive(Debug)]
@@ -61,6 +61,16 @@ impl Search {
         conditions.push(Expr::Call(Operator::In, operands));
         Self::new(&self.table, conditions)
     }
+}
+
+/// Returns the expression for the value of `column` that keys hold.
+pub(crate) fn comparable_column(table: &Table, column: usize) -> Expr {
+    let from = table.type_of(column);
+    if !from.is_char() {
+        return Expr::Column(column);
+    }
+    let trim = Cast { from, to: DataType::Text, coercion: Coercion::Assignment };
+    Expr::Call(Operator::Cast(trim), vec![Expr::Column(column)])
 }
 
 impl Span {

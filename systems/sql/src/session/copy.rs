@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Session;
 use super::interruption::Interruption;
 use crate::error::{Code, Error, Result};
-use crate::execute::{Outcome, Writer};
+use crate::execute::{Outcome, References, Writer};
 use crate::expr::Folder;
 use crate::plan::default_of;
 use crate::protocol::{CopyText, Request, Response};
@@ -27,6 +27,8 @@ struct Load {
     batch: Vec<Vec<Value>>,
     batch_bytes: usize,
     count: usize,
+    /// A row may refer to one of a later batch, so these wait for the end.
+    references: References,
 }
 
 impl Session {
@@ -89,7 +91,9 @@ impl Session {
             }
         }
         let text = CopyText::new(*delimiter, null, columns.len());
+        let references = References::new(&table, &self.node.memory);
         Ok(Load {
+            references,
             table,
             template,
             columns,
@@ -108,20 +112,27 @@ impl Load {
             self.batch_bytes += row_bytes(&row);
             self.batch.push(row);
             if self.batch.len() == FETCH_KEYS_MAX || self.batch_bytes > BYTES_MAX {
-                self.insert_batch(transaction).await?;
+                self.insert_batch(transaction, false).await?;
             }
         }
-        if is_last { self.insert_batch(transaction).await } else { Ok(()) }
+        if is_last { self.insert_batch(transaction, true).await } else { Ok(()) }
     }
 
-    async fn insert_batch(&mut self, transaction: &mut Transaction) -> Result<()> {
+    async fn insert_batch(&mut self, transaction: &mut Transaction, is_last: bool) -> Result<()> {
         self.count += self.batch.len();
         self.batch_bytes = 0;
         let mut writer = Writer::new(transaction, &self.table)?;
         for column in &self.drawn {
             writer.number(self.batch.iter_mut().collect(), *column).await?;
         }
-        writer.insert_batch(std::mem::take(&mut self.batch)).await
+
+        std::mem::swap(&mut writer.references, &mut self.references);
+        writer.insert_batch(std::mem::take(&mut self.batch)).await?;
+        if is_last {
+            return writer.finish().await;
+        }
+        self.references = writer.references;
+        Ok(())
     }
 
     /// Errors name their line. Those for a duplicate come later, and name the key.

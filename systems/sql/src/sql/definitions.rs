@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::parser::Parser;
-use super::{ColumnDefinition, CopyFrom, CreateIndex, CreateTable, Definition, Statement, Unique};
+use super::{
+    ColumnDefinition, CopyFrom, CreateIndex, CreateTable, Definition, Reference, Statement, Unique,
+};
 use crate::error::{Code, Error, Result};
 use crate::value::DataType;
 
@@ -14,9 +16,9 @@ impl Parser<'_> {
         } else if self.eat("drop table") {
             let if_exists = self.eat("if exists");
             let tables = self.list(Self::table_name)?;
-            // Nothing can depend on a table, so both have the same effect.
+            let cascades = self.is("cascade");
             self.eat_any(&["cascade", "restrict"]);
-            Definition::Drop { tables, if_exists }
+            Definition::Drop { tables, if_exists, cascades }
         } else if self.eat_any(&["truncate table", "truncate"]) {
             let tables = self.list(Self::table_name)?;
             let restarts = self.is("restart");
@@ -104,8 +106,13 @@ impl Parser<'_> {
 
     fn table_element(&mut self, table: &mut CreateTable) -> Result<()> {
         let constraint = self.constraint_name()?;
-        self.refuse_keywords(&["check", "foreign key", "like", "exclude using"])?;
+        self.refuse_keywords(&["check", "like", "exclude using"])?;
         self.refuse(&["exclude ("], "EXCLUDE")?;
+        if self.eat("foreign key") {
+            let columns = self.tuple(Self::name)?;
+            table.references.push(self.reference(constraint, columns)?);
+            return Ok(());
+        }
         if self.eat("unique") {
             self.refuse_unique_options()?;
             table.uniques.push(Unique { name: constraint, columns: self.tuple(Self::name)? });
@@ -144,7 +151,7 @@ impl Parser<'_> {
         let mut is_nullable = false;
         loop {
             let constraint = self.constraint_name()?;
-            self.refuse_keywords(&["check", "references", "generated"])?;
+            self.refuse_keywords(&["check", "generated"])?;
             self.refuse_keywords(&["collate", "compression"])?;
             if self.eat("not null") {
                 column.is_required = true;
@@ -156,6 +163,8 @@ impl Parser<'_> {
             } else if self.eat("unique") {
                 table.uniques.push(Unique { name: constraint, columns: vec![column.name.clone()] });
                 self.refuse_unique_options()?;
+            } else if self.is("references") {
+                table.references.push(self.reference(constraint, vec![column.name.clone()])?);
             } else if self.eat("default") {
                 if column.default.is_some() || column.sequence.is_some() {
                     self.defer(
@@ -176,6 +185,20 @@ impl Parser<'_> {
                 return Ok(());
             }
         }
+    }
+
+    fn reference(&mut self, name: Option<String>, columns: Vec<String>) -> Result<Reference> {
+        self.expect("references")?;
+        let parent = self.table_name()?;
+        let parent_columns = if self.is("(") { Some(self.tuple(Self::name)?) } else { None };
+
+        // These are the defaults.
+        self.eat("match simple");
+        while self.eat_any(&["on delete no action", "on update no action"]) {}
+        self.refuse(&["on"], "actions of foreign keys other than NO ACTION")?;
+        let options = ["match", "deferrable", "not deferrable", "initially", "not valid"];
+        self.refuse(&options, "options of foreign keys")?;
+        Ok(Reference { name, columns, parent, parent_columns })
     }
 
     fn constraint_name(&mut self) -> Result<Option<String>> {

@@ -32,7 +32,7 @@ pub(crate) enum Statement {
 #[derive(Debug)]
 pub(crate) enum Definition {
     Create(CreateTable),
-    Drop { tables: Vec<String>, if_exists: bool },
+    Drop { tables: Vec<String>, if_exists: bool, cascades: bool },
     Truncate { tables: Vec<String>, restarts: bool },
     AddPrimaryKey { table: String, columns: Vec<String> },
     CreateIndex(CreateIndex),
@@ -49,6 +49,17 @@ pub(crate) struct CreateTable {
     /// More than one is an error.
     pub(crate) primary_keys: Vec<Vec<String>>,
     pub(crate) uniques: Vec<Unique>,
+    pub(crate) references: Vec<Reference>,
+}
+
+/// The constraint `FOREIGN KEY` or `REFERENCES`.
+#[derive(Debug)]
+pub(crate) struct Reference {
+    pub(crate) name: Option<String>,
+    pub(crate) columns: Vec<String>,
+    pub(crate) parent: String,
+    /// `None` stands for the primary key.
+    pub(crate) parent_columns: Option<Vec<String>>,
 }
 
 /// The constraint `UNIQUE`.

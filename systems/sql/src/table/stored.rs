@@ -6,8 +6,10 @@
 //! version  id  name  column count  column..  positions of the key  addition..
 //! column:     name  type oid  modifier or 0  is required  default, or 0
 //! positions:  count  position..
-//! addition:   1  id  name  kind  positions        an index
-//!             2  position  id                     the sequence of a column
+//! addition:   1  id  name  kind  positions               an index
+//!             2  position  id                            the sequence of a column
+//!             3  name  positions  parent  positions      a foreign key
+//!             4  name                                    a child
 //! ```
 //!
 //! Version 1 has no additions and fewer types, and is written whenever it suffices. Release 0.1.1
@@ -15,7 +17,7 @@
 //! not maintain.
 
 use super::varint::{put_text, put_varint, take_text, take_varint};
-use super::{Index, IndexKind, Table};
+use super::{ForeignKey, Index, IndexKind, Table};
 use crate::error::{Error, Result};
 use crate::sql::ColumnDefinition;
 use crate::value::{Category, DataType};
@@ -60,6 +62,17 @@ impl Table {
             put_varint(&mut output, position as u128);
             put_varint(&mut output, id.into());
         }
+        for key in &self.foreign_keys {
+            output.push(FOREIGN_KEY);
+            put_text(&mut output, Some(&key.name));
+            put_positions(&mut output, &key.columns);
+            put_text(&mut output, Some(&key.parent));
+            put_positions(&mut output, &key.parent_columns);
+        }
+        for child in &self.children {
+            output.push(CHILD);
+            put_text(&mut output, Some(child));
+        }
         output
     }
 
@@ -101,6 +114,13 @@ impl Table {
                 let column = self.columns.get_mut(take_varint::<usize>(input)?)?;
                 column.sequence = Some(take_varint(input)?);
             }
+            FOREIGN_KEY => self.foreign_keys.push(ForeignKey {
+                name: take_name(input)?,
+                columns: take_positions(input, width).filter(|columns| !columns.is_empty())?,
+                parent: take_name(input)?,
+                parent_columns: take_positions(input, usize::MAX)?,
+            }),
+            CHILD => self.children.push(take_name(input)?),
             // An addition of a later release may be a rule that this one cannot keep.
             _ => return None,
         }
@@ -133,5 +153,7 @@ fn take_name(input: &mut &[u8]) -> Option<String> {
 
 const INDEX: u8 = 1;
 const SEQUENCE: u8 = 2;
+const FOREIGN_KEY: u8 = 3;
+const CHILD: u8 = 4;
 
 const KINDS: [IndexKind; 3] = [IndexKind::Plain, IndexKind::Unique, IndexKind::Constraint];
