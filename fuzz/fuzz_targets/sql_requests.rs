@@ -22,27 +22,39 @@ use error::Result;
 use expr::{Accumulator, Expr, Folder, satisfies};
 use libfuzzer_sys::fuzz_target;
 use mini_sql::*;
-use plan::{Input, Parameters, Plan, Search, Span, Task};
-use protocol::{CopyText, Request, Response, Severity, Startup};
+use plan::{Field, Input, Parameters, Plan, Search, Span, Task};
+use protocol::{CopyText, Request, Response, Severity, Startup, copy_line};
 use quorate_fuzz::with_memory_limit;
-use sql::{Definition, Query, Statement};
+use sql::{CopyFormat, Definition, Query, Statement};
 use table::{Index, IndexKind, Table};
-use value::{Value, utf8};
+use value::{DataType, Value, utf8};
 
 fuzz_target!(|input: &[u8]| {
     with_memory_limit(input.len(), 256, || drop(Startup::decode(input)));
     if let Some((tag, body)) = input.split_first() {
         with_memory_limit(input.len(), 64, || drop(Request::decode(*tag, body)));
     }
-    assert_eq!(copy(input.chunks(1)), copy([input]));
+    for format in [false, true].map(CopyFormat::new) {
+        let rows = copy([input], &format);
+        assert_eq!(copy(input.chunks(1), &format), rows);
+        for row in rows.iter().filter(|row| row.len() == 3) {
+            let values: Vec<_> =
+                row.iter().map(|it| it.as_ref().map_or(Value::Null, Value::text)).collect();
+            let line = copy_line(&values, &vec![Field::new("", DataType::Text); 3], &format);
+            assert_eq!(copy([&line[..]], &format), std::slice::from_ref(row));
+        }
+    }
     if let Err(error) = run(input) {
         Response::Report(Severity::Error, &error).encode(&mut Vec::new());
     }
 });
 
 /// Returns the rows before the first error.
-fn copy<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Vec<Vec<Option<String>>> {
-    let mut text = CopyText::new(b'\t', "\\N", 3);
+fn copy<'a>(
+    parts: impl IntoIterator<Item = &'a [u8]>,
+    format: &CopyFormat,
+) -> Vec<Vec<Option<String>>> {
+    let mut text = CopyText::new(format.clone(), 3);
     let mut rows = Vec::new();
     for part in parts.into_iter().map(Some).chain([None]) {
         text.push(part.unwrap_or_default());
@@ -60,7 +72,9 @@ fn copy<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Vec<Vec<Option<String>
 fn run(input: &[u8]) -> Result<()> {
     for statement in sql::parse(utf8(input)?)?.statements {
         match statement {
-            Statement::Query(query) => evaluate(&task(&query, &TABLE)?)?,
+            Statement::Query(query) | Statement::CopyTo { query, .. } => {
+                evaluate(&task(&query, &TABLE)?)?
+            }
             Statement::Define(Definition::Create(create)) => {
                 for column in &create.columns {
                     Folder::new(&[], 0).value(&plan::default_of(column)?)?;

@@ -225,7 +225,7 @@ impl Session {
             let is_last = index + 1 == count;
             let call = Call { prepared: &prepared, parameters: &[], formats: &formats, is_last };
             let outcome = self.execute(&call).await?;
-            if let Some(rows) = &outcome.rows {
+            if let Some(rows) = outcome.rows.as_ref().filter(|_| !outcome.is_copy()) {
                 self.wire.send(Response::RowDescription(&rows.fields, &formats));
             }
             self.send_outcome(outcome).await?;
@@ -252,7 +252,13 @@ impl Session {
         }
         let interruption = self.interruption_of_rows(&outcome);
         if let Some(rows) = &mut outcome.rows {
+            if let Some(format) = &rows.formats.copy {
+                self.begin_copy_to(&rows.fields, format);
+            }
             self.wire.send_rows(&rows.take_messages(), interruption.as_ref()).await?;
+            if outcome.is_copy() {
+                self.wire.send(Response::CopyDone);
+            }
         }
         self.wire.send(Response::CommandComplete(&outcome.tag()));
         if self.wire.is_full() {

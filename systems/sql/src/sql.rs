@@ -4,6 +4,7 @@
 //! place where that grammar goes further, it reports the feature by name.
 
 mod control;
+mod copy;
 mod definitions;
 mod expression;
 mod expressions;
@@ -21,6 +22,6 @@ pub(crate) use self::query::{
     Assignment, Insert, Item, Joined, OnConflict, Query, Select, SortKey, Source, Update,
 };
 pub(crate) use self::statement::{
-    ColumnDefinition, Control, CopyFrom, CreateIndex, CreateTable, Definition, Level, Modes,
-    Reference, Statement, Unique,
+    ColumnDefinition, Control, CopyFormat, CopyFrom, CreateIndex, CreateTable, Definition, Level,
+    Modes, Reference, Statement, Unique,
 };

@@ -1,4 +1,4 @@
-//! `COPY .. FROM STDIN`. PostgreSQL passes the tests that use a `Server` too.
+//! `COPY` in both directions. PostgreSQL passes the tests that use a `Server` too.
 
 use crate::kit::{Server, Session, connect, start};
 
@@ -18,6 +18,50 @@ async fn lines_are_read_wherever_the_messages_end() {
     let options = "lines FROM STDIN WITH (DELIMITER ',', NULL '')";
     assert_eq!(copy(&mut session, options, [&b"5,,x"[..]]).await, "C(COPY 1) Z(I)");
     assert_eq!(session.rows("SELECT * FROM lines WHERE i = 5").await, "5|null|x ");
+}
+
+#[tokio::test]
+async fn csv_is_read_wherever_the_messages_end() {
+    let server = Server::start().await;
+    let mut session = server.connect().await;
+    session.run("CREATE TABLE sheet (i int PRIMARY KEY, t text)").await;
+    let data = b"i,\"t\r\n\"\r\n1,\r\n2,\"\"\r\n\"3\",a\"\"\",\n\\.\n\"\\N\r\n4,\\";
+    for size in [1, 2, 3, data.len()] {
+        session.run("DELETE FROM sheet").await;
+        let outcome = copy(&mut session, "sheet FROM STDIN CSV HEADER", data.chunks(size)).await;
+        assert_eq!(outcome, "C(COPY 4) Z(I)");
+        let rows = session.rows("SELECT * FROM sheet ORDER BY i").await;
+        assert_eq!(rows, "1|null 2| 3|a\",\n\\.\n\\N 4|\\");
+    }
+    for data in ["5,\"open\n", "5,a,b\n", "5\n"] {
+        let outcome = copy(&mut session, "sheet FROM STDIN (FORMAT csv)", [data]).await;
+        assert_eq!(outcome, "E(22P04) Z(I)", "{data}");
+    }
+}
+
+#[tokio::test]
+async fn rows_are_written_as_text_and_as_csv() {
+    let server = Server::start().await;
+    let mut session = server.connect().await;
+    let rows = r#"(1, NULL), (2, ''), (3, E'a;"\n'), (4, '\.')"#;
+    session
+        .run(&format!("CREATE TABLE written (i int, t text); INSERT INTO written VALUES {rows}"))
+        .await;
+    let cases = [
+        ("written TO STDOUT DELIMITER ';'", r#"d(1;\\N\n) d(2;\n) d(3;a\\;\"\\n\n) d(4;\\\\.\n)"#),
+        (
+            "written (t) TO STDOUT (FORMAT csv, HEADER)",
+            r#"d(t\n) d(\n) d(\"\"\n) d(\"a;\"\"\n\"\n) d(\"\\.\"\n)"#,
+        ),
+        ("(SELECT i * 2 FROM written ORDER BY -i) TO STDOUT", r"d(8\n) d(6\n) d(4\n) d(2\n)"),
+    ];
+    for (target, lines) in cases {
+        session.0.send_query(&format!("COPY {target}")).await.unwrap();
+        assert_eq!(session.transcript().await, format!("H {lines} c C(COPY 4) Z(I)"));
+        session.enqueue(&format!("COPY {target}")).await;
+        assert_eq!(session.sync().await, format!("1 2 H {lines} c C(COPY 4) Z(I)"));
+    }
+    assert_eq!(session.error("COPY written (i, i) TO STDOUT").await, "42701");
 }
 
 #[tokio::test]

@@ -137,6 +137,7 @@ pub(crate) fn describe(message: &Message) -> String {
         't' => {
             body[2..].as_chunks().0.iter().map(|it| u32::from_be_bytes(*it).to_string()).collect()
         }
+        'd' => vec![body.escape_ascii().to_string()],
         'D' => message.values().iter().flatten().map(|it| it.escape_ascii().to_string()).collect(),
         _ => return tag.to_string(),
     };

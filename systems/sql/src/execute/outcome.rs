@@ -24,7 +24,7 @@ pub(crate) struct Outcome {
 /// after a conflict, and a slow client does not keep a transaction open.
 pub(crate) struct ResultSet {
     pub(crate) fields: Arc<[Field]>,
-    formats: Formats,
+    pub(crate) formats: Formats,
     messages: Vec<u8>,
     count: usize,
     memory: Reservation,
@@ -43,6 +43,10 @@ impl Outcome {
     pub(super) fn skip(&mut self, mut cause: Error) {
         cause.message += ", skipping";
         self.notices.push((Severity::Notice, cause));
+    }
+
+    pub(crate) fn is_copy(&self) -> bool {
+        self.rows.as_ref().is_some_and(|rows| rows.formats.copy.is_some())
     }
 
     pub(crate) fn tag(&self) -> String {

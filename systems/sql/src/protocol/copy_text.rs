@@ -1,20 +1,22 @@
-//! The text format of `COPY`.
+//! Reads the text and CSV formats of `COPY`.
 
 use bytes::{Buf as _, BytesMut};
 
 use crate::error::{Code, Error, Result};
-use crate::sql::Escape;
+use crate::sql::{CopyFormat, Escape};
 use crate::value::utf8;
 
 /// Splits data into lines and fields. The messages of a client may end anywhere in a line.
 #[derive(Debug)]
 pub(crate) struct CopyText {
-    delimiter: u8,
-    null: String,
+    /// Has a header only until that line is read.
+    format: CopyFormat,
     columns: usize,
     buffer: BytesMut,
     /// The part of the buffer that has no end of a line.
     searched: usize,
+    /// Whether that part ends within the quotes of CSV.
+    is_quoted: bool,
     /// Whether lines end with CR and LF. The first line decides.
     has_returns: Option<bool>,
     /// Whether the line `\.` was read, after which all data is ignored.
@@ -22,13 +24,13 @@ pub(crate) struct CopyText {
 }
 
 impl CopyText {
-    pub(crate) fn new(delimiter: u8, null: &str, columns: usize) -> Self {
+    pub(crate) fn new(format: CopyFormat, columns: usize) -> Self {
         Self {
-            delimiter,
-            null: null.to_owned(),
+            format,
             columns,
             buffer: BytesMut::new(),
             searched: 0,
+            is_quoted: false,
             has_returns: None,
             has_ended: false,
         }
@@ -49,15 +51,24 @@ impl CopyText {
             self.buffer.clear();
             return Ok(None);
         }
+        if std::mem::take(&mut self.format.has_header) {
+            return self.next_row(is_last);
+        }
+
+        let CopyFormat { is_csv, delimiter, null, .. } = &self.format;
         let mut fields = Vec::new();
         let mut rest = (self.columns > 0 || !line.is_empty()).then_some(&line[..]);
         while let Some(input) = rest {
             if fields.len() == self.columns {
                 return Err(Code::BadCopyFormat.error("extra data after last expected column"));
             }
-            let end = find_unescaped(input, &[self.delimiter]).unwrap_or(input.len());
-            let raw = &input[..end];
-            fields.push(if raw == self.null.as_bytes() { None } else { Some(unescape(raw)?) });
+            let end =
+                find(input, &[*delimiter], is_csv.then_some(&mut false)).unwrap_or(input.len());
+            fields.push(match &input[..end] {
+                raw if raw == null.as_bytes() => None,
+                raw if *is_csv => Some(unquote(raw)?),
+                raw => Some(unescape(raw)?),
+            });
             rest = input.get(end + 1..);
         }
         Ok(Some(fields))
@@ -68,7 +79,8 @@ impl CopyText {
     }
 
     fn next_line(&mut self, is_last: bool) -> Result<Option<BytesMut>> {
-        let found = find_unescaped(&self.buffer[self.searched..], b"\r\n");
+        let quotes = self.format.is_csv.then_some(&mut self.is_quoted);
+        let found = find(&self.buffer[self.searched..], b"\r\n", quotes);
         let (Ok(distance) | Err(distance)) = found;
         self.searched += distance;
         if self.searched > LINE_BYTES_MAX {
@@ -98,9 +110,23 @@ impl CopyText {
     }
 }
 
-/// Returns the position of the first of `wanted` that follows no backslash. The error is the
-/// position at which a search in longer data would continue.
-fn find_unescaped(data: &[u8], wanted: &[u8]) -> std::result::Result<usize, usize> {
+/// Returns the position of the first of `wanted` that follows no backslash, or in CSV that is
+/// outside of quotes. The error is the position at which a search in longer data would continue.
+fn find(
+    data: &[u8],
+    wanted: &[u8],
+    is_quoted: Option<&mut bool>,
+) -> std::result::Result<usize, usize> {
+    if let Some(is_quoted) = is_quoted {
+        for (position, byte) in data.iter().enumerate() {
+            *is_quoted ^= *byte == b'"';
+            if !*is_quoted && wanted.contains(byte) {
+                return Ok(position);
+            }
+        }
+        return Err(data.len());
+    }
+
     let mut position = 0;
     loop {
         match data[position..] {
@@ -127,8 +153,27 @@ fn unescape(mut raw: &[u8]) -> Result<String> {
     utf8(&bytes).map(str::to_owned)
 }
 
+/// Quotes may begin and end anywhere in a field. Within them, two quotes stand for one.
+fn unquote(mut raw: &[u8]) -> Result<String> {
+    let mut bytes = Vec::with_capacity(raw.len());
+    let mut is_quoted = false;
+    while let Some(byte) = raw.split_off_first() {
+        if *byte != b'"' {
+            bytes.push(*byte);
+        } else if is_quoted && raw.starts_with(b"\"") {
+            bytes.extend(raw.split_off_first());
+        } else {
+            is_quoted = !is_quoted;
+        }
+    }
+    if is_quoted {
+        return Err(Code::BadCopyFormat.error("unterminated CSV quoted field"));
+    }
+    utf8(&bytes).map(str::to_owned)
+}
+
 fn mixed_line_ends() -> Error {
-    Code::BadCopyFormat.error("literal newline or carriage return found in data: use \\n or \\r")
+    Code::BadCopyFormat.error("literal newline or carriage return in data: escape or quote it")
 }
 
 /// Enough for the largest row, with an escape for each byte.

@@ -1,6 +1,7 @@
 //! The messages of a client after the startup.
 
 use crate::error::{Code, Error, Result};
+use crate::sql::CopyFormat;
 use crate::value::utf8;
 
 #[derive(Debug)]
@@ -40,9 +41,13 @@ pub(crate) enum Format {
     Binary,
 }
 
-/// No format means text, and a single one holds for all values.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Formats(Vec<Format>);
+pub(crate) struct Formats {
+    /// No format means text, and a single one holds for all values.
+    list: Vec<Format>,
+    /// Present if the rows of a result are the lines of `COPY`.
+    pub(crate) copy: Option<Box<CopyFormat>>,
+}
 
 impl<'a> Request<'a> {
     pub(crate) fn decode(tag: u8, body: &'a [u8]) -> Result<Self> {
@@ -57,9 +62,9 @@ impl<'a> Request<'a> {
             b'B' => Self::Bind(Bind {
                 portal: input.text()?,
                 statement: input.text()?,
-                parameter_formats: Formats(input.list(Input::format)?),
+                parameter_formats: Formats { list: input.list(Input::format)?, copy: None },
                 parameters: input.list(Input::value)?,
-                result_formats: Formats(input.list(Input::format)?),
+                result_formats: Formats { list: input.list(Input::format)?, copy: None },
             }),
             b'D' => Self::Describe(input.subject()?),
             b'E' => Self::Execute {
@@ -90,16 +95,21 @@ impl<'a> Request<'a> {
 }
 
 impl Formats {
+    pub(crate) fn of_copy(format: &CopyFormat) -> Self {
+        Self { list: Vec::new(), copy: Some(Box::new(format.clone())) }
+    }
+
     pub(crate) fn check(&self, values: usize) -> Result<()> {
-        if self.0.len() > 1 && self.0.len() != values {
-            let message = format!("bind message has {} formats for {values} values", self.0.len());
+        let count = self.list.len();
+        if count > 1 && count != values {
+            let message = format!("bind message has {count} formats for {values} values");
             return Err(Code::ProtocolViolation.error(message));
         }
         Ok(())
     }
 
     pub(crate) fn of(&self, index: usize) -> Format {
-        self.0.get(index).or_else(|| self.0.first()).copied().unwrap_or(Format::Text)
+        self.list.get(index).or_else(|| self.list.first()).copied().unwrap_or(Format::Text)
     }
 }
 

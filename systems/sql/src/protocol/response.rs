@@ -2,7 +2,7 @@
 
 use bytes::BufMut as _;
 
-use super::{CancelKey, Format, Formats};
+use super::{CancelKey, Format, Formats, copy_line};
 use crate::error::Error;
 use crate::plan::Field;
 use crate::value::{DataType, Value};
@@ -30,6 +30,11 @@ pub(crate) enum Response<'a> {
     CopyIn {
         columns: usize,
     },
+    CopyOut {
+        columns: usize,
+    },
+    CopyData(&'a [u8]),
+    CopyDone,
     Report(Severity, &'a Error),
 }
 
@@ -77,7 +82,8 @@ impl Response<'_> {
             }
             Self::RowDescription(fields, formats) => put_fields(output, fields, formats),
             Self::CommandComplete(tag) => put_text(output, tag),
-            Self::CopyIn { columns } => {
+            Self::CopyData(data) => output.extend(data),
+            Self::CopyIn { columns } | Self::CopyOut { columns } => {
                 // The data and each column have the format 0, which is text.
                 output.push(0);
                 output.put_u16(count(columns));
@@ -85,7 +91,7 @@ impl Response<'_> {
             }
             Self::Report(severity, error) => put_report(output, severity, error),
             Self::ParseComplete | Self::BindComplete | Self::CloseComplete => {}
-            Self::NoData | Self::PortalSuspended | Self::EmptyQuery => {}
+            Self::NoData | Self::PortalSuspended | Self::EmptyQuery | Self::CopyDone => {}
         }
         end_length(output, start, start);
     }
@@ -107,6 +113,9 @@ impl Response<'_> {
             Self::CommandComplete(_) => b'C',
             Self::EmptyQuery => b'I',
             Self::CopyIn { .. } => b'G',
+            Self::CopyOut { .. } => b'H',
+            Self::CopyData(_) => b'd',
+            Self::CopyDone => b'c',
             Self::Report(Severity::Notice | Severity::Warning, _) => b'N',
             Self::Report(Severity::Error | Severity::Fatal, _) => b'E',
         }
@@ -115,6 +124,10 @@ impl Response<'_> {
 
 /// Appends the values of `row` for which there are `fields`.
 pub(crate) fn data_row(output: &mut Vec<u8>, row: &[Value], fields: &[Field], formats: &Formats) {
+    if let Some(format) = &formats.copy {
+        return Response::CopyData(&copy_line(row, fields, format)).encode(output);
+    }
+
     output.push(b'D');
     let start = begin_length(output);
     output.put_u16(count(fields.len()));

@@ -1,4 +1,4 @@
-//! `COPY .. FROM STDIN`.
+//! `COPY .. FROM STDIN`, and the beginning of the answer to `COPY .. TO STDOUT`.
 
 use std::sync::Arc;
 
@@ -7,9 +7,9 @@ use super::interruption::Interruption;
 use crate::error::{Code, Error, Result};
 use crate::execute::{Outcome, References, Writer};
 use crate::expr::Folder;
-use crate::plan::default_of;
-use crate::protocol::{CopyText, Request, Response};
-use crate::sql::CopyFrom;
+use crate::plan::{Field, default_of};
+use crate::protocol::{CopyText, Request, Response, copy_line};
+use crate::sql::{CopyFormat, CopyFrom};
 use crate::table::Table;
 use crate::transaction::{FETCH_KEYS_MAX, Transaction};
 use crate::value::{BYTES_MAX, Cast, Coercion, DataType, Value, check_size, row_bytes};
@@ -27,6 +27,7 @@ struct Load {
     batch: Vec<Vec<Value>>,
     batch_bytes: usize,
     count: usize,
+    has_header: bool,
     /// A row may refer to one of a later batch, so these wait for the end.
     references: References,
 }
@@ -65,8 +66,16 @@ impl Session {
         }
     }
 
+    pub(super) fn begin_copy_to(&mut self, fields: &[Field], format: &CopyFormat) {
+        self.wire.send(Response::CopyOut { columns: fields.len() });
+        if format.has_header {
+            let names: Vec<Value> = fields.iter().map(|field| Value::text(&field.name)).collect();
+            self.wire.send(Response::CopyData(&copy_line(&names, fields, format)));
+        }
+    }
+
     async fn begin_copy(&mut self, copy: &CopyFrom) -> Result<Load> {
-        let CopyFrom { table, columns, delimiter, null, freezes } = copy;
+        let CopyFrom { table, columns, format, freezes } = copy;
         let transaction = self.transaction().await?;
         let table = transaction.table(table).await?;
         let is_new = transaction.is_new(table.id);
@@ -90,7 +99,7 @@ impl Session {
                 drawn.push(position);
             }
         }
-        let text = CopyText::new(*delimiter, null, columns.len());
+        let text = CopyText::new(format.clone(), columns.len());
         let references = References::new(&table, &self.node.memory);
         Ok(Load {
             references,
@@ -102,6 +111,7 @@ impl Session {
             batch: Vec::new(),
             batch_bytes: 0,
             count: 0,
+            has_header: format.has_header,
         })
     }
 }
@@ -137,7 +147,7 @@ impl Load {
 
     /// Errors name their line. Those for a duplicate come later, and name the key.
     fn next_row(&mut self, is_last: bool) -> Result<Option<Vec<Value>>> {
-        let line = self.count + self.batch.len() + 1;
+        let line = self.count + self.batch.len() + usize::from(self.has_header) + 1;
         let locate = |error| within(&format!("COPY {}, line {line}", self.table.name), error);
         let Some(fields) = self.text.next_row(is_last).map_err(locate)? else { return Ok(None) };
         self.row(&fields).map(Some).map_err(locate)

@@ -162,7 +162,8 @@ impl Session {
         max_rows: Option<usize>,
     ) -> Result<()> {
         let interruption = self.interruption_of_rows(&outcome);
-        let Some(rows) = &mut outcome.rows else {
+        // The data of COPY is always sent whole.
+        let Some(rows) = outcome.rows.as_mut().filter(|rows| rows.formats.copy.is_none()) else {
             portal.outcome = Some(Outcome::new(outcome.verb));
             return self.send_outcome(outcome).await;
         };

@@ -141,6 +141,10 @@ impl Session {
                 let job = self.plan(query, call, past.as_mut()).await?;
                 execute::explain(&self.node, &job.task, formats).await
             }
+            Statement::CopyTo { query, format } => {
+                let call = Call { formats: &Formats::of_copy(format), ..*call };
+                Ok(Outcome { verb: "COPY", ..self.run_query(query, &call).await? })
+            }
             Statement::Define(definition) => {
                 self.block().check_writable(definition.tag())?;
                 if definition.is_of_database() {

@@ -1,11 +1,7 @@
-//! Parses the statements that define, fill and maintain tables.
-
-use std::collections::BTreeSet;
+//! Parses the statements that define and maintain tables.
 
 use super::parser::Parser;
-use super::{
-    ColumnDefinition, CopyFrom, CreateIndex, CreateTable, Definition, Reference, Statement, Unique,
-};
+use super::{ColumnDefinition, CreateIndex, CreateTable, Definition, Reference, Statement, Unique};
 use crate::error::{Code, Error, Result};
 use crate::value::DataType;
 
@@ -245,44 +241,6 @@ impl Parser<'_> {
         Err(Error::unsupported(OTHER_ALTERATIONS))
     }
 
-    pub(super) fn copy(&mut self) -> Result<CopyFrom> {
-        self.refuse(&["("], "COPY TO")?;
-        self.refuse(&["binary"], "the binary format of COPY")?;
-        let table = self.table_name()?;
-        let columns = if self.is("(") { Some(self.tuple(Self::name)?) } else { None };
-        self.refuse(&["to"], "COPY TO")?;
-        self.expect("from")?;
-        if !self.eat("stdin") {
-            return Err(Error::unsupported("COPY from a file or a program; use \\copy"));
-        }
-        let null = "\\N".to_owned();
-        let mut copy = CopyFrom { table, columns, delimiter: b'\t', null, freezes: false };
-        self.eat("with");
-        if self.is("(") {
-            let mut seen = BTreeSet::new();
-            for option in self.tuple(Self::copy_option)? {
-                option.apply(&mut copy)?;
-                if !seen.insert(option.name) {
-                    self.defer(Code::Syntax, "conflicting or redundant options");
-                }
-            }
-        }
-        if !self.is_at_end() {
-            return Err(Error::unsupported("WHERE, or options without parentheses, in COPY"));
-        }
-        if copy.null.contains(['\r', '\n', char::from(copy.delimiter)]) {
-            return Err(Error::unsupported("a delimiter within the null string of COPY"));
-        }
-        Ok(copy)
-    }
-
-    fn copy_option(&mut self) -> Result<CopyOption> {
-        let name = self.label()?;
-        self.refuse(&["(", "*"], &format!("the option {name} of COPY"))?;
-        let value = if self.is_any(&[",", ")"]) { None } else { Some(self.setting_value()?) };
-        Ok(CopyOption { name, value })
-    }
-
     pub(super) fn maintenance(&mut self) -> Result<Statement> {
         let tag = if self.eat("vacuum") { "VACUUM" } else { "ANALYZE" };
         if tag == "VACUUM" {
@@ -295,35 +253,6 @@ impl Parser<'_> {
         self.refuse(&["("], "ANALYZE of columns")?;
         Ok(Statement::Maintain { tag, tables })
     }
-}
-
-struct CopyOption {
-    name: String,
-    value: Option<String>,
-}
-
-impl CopyOption {
-    fn apply(&self, copy: &mut CopyFrom) -> Result<()> {
-        match (self.name.as_str(), self.value.as_deref()) {
-            ("format", Some("text")) => {}
-            ("freeze", None | Some("on" | "true" | "1")) => copy.freezes = true,
-            ("freeze", Some("off" | "false" | "0")) => copy.freezes = false,
-            ("null", Some(null)) => copy.null = null.to_owned(),
-            ("delimiter", Some(delimiter)) if is_delimiter(delimiter) => {
-                copy.delimiter = delimiter.as_bytes()[0];
-            }
-            (name, value) => {
-                let option = format!("{name} {}", value.unwrap_or_default());
-                return Err(Error::unsupported(format!("the option {} of COPY", option.trim())));
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Other characters could be mistaken for a part of an escape.
-fn is_delimiter(text: &str) -> bool {
-    matches!(text.as_bytes(), [byte] if !byte.is_ascii_alphanumeric() && !b"\\.\r\n".contains(byte))
 }
 
 const SERIAL_TYPES: [([&str; 2], DataType); 3] = [

@@ -67,7 +67,7 @@ impl<'a> Parser<'a> {
             return self.query()?.map(Statement::Explain).ok_or_else(|| self.other_statement());
         }
         if self.eat("copy") {
-            return Ok(Statement::Copy(self.copy()?));
+            return self.copy();
         }
         if self.eat("show") {
             return self.show();

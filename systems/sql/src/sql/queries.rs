@@ -24,7 +24,7 @@ impl Parser<'_> {
         }))
     }
 
-    fn select(&mut self) -> Result<Select> {
+    pub(super) fn select(&mut self) -> Result<Select> {
         self.refuse_keywords(&["distinct on"])?;
         let mut select = Select { is_distinct: self.is("distinct"), ..Select::default() };
         self.eat_any(&["distinct", "all"]);

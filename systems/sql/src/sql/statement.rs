@@ -12,6 +12,10 @@ pub(crate) enum Statement {
     Explain(Query),
     Define(Definition),
     Copy(CopyFrom),
+    CopyTo {
+        query: Query,
+        format: CopyFormat,
+    },
     Control(Control),
     Show(String),
     ShowTables,
@@ -94,9 +98,18 @@ pub(crate) struct ColumnDefinition {
 pub(crate) struct CopyFrom {
     pub(crate) table: String,
     pub(crate) columns: Option<Vec<String>>,
+    pub(crate) format: CopyFormat,
+    pub(crate) freezes: bool,
+}
+
+/// The form of the lines of `COPY`.
+#[derive(Clone, Debug)]
+pub(crate) struct CopyFormat {
+    pub(crate) is_csv: bool,
     pub(crate) delimiter: u8,
     pub(crate) null: String,
-    pub(crate) freezes: bool,
+    /// Whether the first line has the names of the columns.
+    pub(crate) has_header: bool,
 }
 
 /// A statement that changes only the session.
@@ -167,6 +180,13 @@ impl Definition {
 impl ColumnDefinition {
     pub(crate) const fn new(name: String, data_type: DataType) -> Self {
         Self { name, data_type, is_required: false, default: None, sequence: None }
+    }
+}
+
+impl CopyFormat {
+    pub(crate) fn new(is_csv: bool) -> Self {
+        let (delimiter, null) = if is_csv { (b',', "") } else { (b'\t', "\\N") };
+        Self { is_csv, delimiter, null: null.to_owned(), has_header: false }
     }
 }
 
