@@ -44,6 +44,10 @@ fuzz_target!(|input: &[u8]| {
             assert_eq!(copy([&line[..]], &format), std::slice::from_ref(row));
         }
     }
+    if let Ok(text) = utf8(input) {
+        sql::parse_type(text);
+        _ = sql::NamePattern::parse(&format!("^({text})$")).map(|pattern| pattern.matches("name"));
+    }
     if let Err(error) = run(input) {
         Response::Report(Severity::Error, &error).encode(&mut Vec::new());
     }

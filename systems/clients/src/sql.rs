@@ -50,6 +50,7 @@ type Control = fn(&Programs<'_>, &mut Report) -> Result<(), String>;
 const GROUPS: &[Group] = &[
     Group { name: "psql", settings: SMALL_RANGES, cases: comparisons::psql, control: None },
     Group { name: "psycopg", settings: SMALL_RANGES, cases: comparisons::psycopg, control: None },
+    Group { name: "pages", settings: SMALL_RANGES, cases: comparisons::pages, control: None },
     Group {
         name: "random",
         settings: Settings { max_range_bytes: 8 << 10, ..SMALL_RANGES },
@@ -91,4 +92,5 @@ const SMALL_RANGES: Settings =
 const LARGE_RANGES: Settings =
     Settings { clock: "hybrid", max_range_bytes: 4 << 20, retention_seconds: 600 };
 
-const PYTHON_PACKAGES: &[&str] = &["psycopg[binary]==3.3.11"];
+const PYTHON_PACKAGES: &[&str] =
+    &["psycopg[binary]==3.3.11", "asyncpg==0.32.0", "sqlalchemy==2.1.10"];

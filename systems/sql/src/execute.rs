@@ -1,5 +1,6 @@
 //! Runs statements in a transaction.
 
+mod catalog;
 mod define;
 mod foreign_keys;
 mod indexes;
@@ -13,6 +14,7 @@ mod write;
 
 use bytes::Bytes;
 
+pub(crate) use self::catalog::{Inquiry, catalog_fields};
 pub(crate) use self::define::define;
 pub(crate) use self::inspect::{explain, explain_fields, range_fields, table_fields};
 pub(crate) use self::inspect::{show_ranges, show_tables};

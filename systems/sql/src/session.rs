@@ -53,7 +53,8 @@ struct Session {
     node: Arc<Node>,
     wire: Wire,
     settings: Settings,
-    /// The name that the client has connected with.
+    user: Arc<str>,
+    /// The name of the database that the client has connected with.
     database: Arc<str>,
     /// The database that this name stood for in the last transaction.
     last_database: Arc<str>,
@@ -77,6 +78,7 @@ impl Session {
         Self {
             wire,
             settings: Settings::default(),
+            user: "".into(),
             database: FIRST_DATABASE.into(),
             last_database: FIRST_DATABASE.into(),
             block: None,
@@ -154,6 +156,7 @@ impl Session {
             return Err(Code::InvalidAuthorization.error("the startup message names no user"));
         };
         let name = find("database").filter(|name| !name.is_empty()).unwrap_or(user);
+        self.user = sql::truncated(user).into();
         self.database = sql::truncated(name).into();
         if &*self.database == FIRST_DATABASE {
             return Ok(());

@@ -18,6 +18,12 @@ pub(super) fn psycopg(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<
     compare(cluster.programs, cluster.any_port(), "with_psycopg.py", &[], report)
 }
 
+pub(super) fn pages(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
+    let programs = ["psql", "pg_dump"].map(|name| cluster.programs.control.program(name));
+    let [psql, pg_dump] = programs.each_ref().map(|path| path.to_string_lossy());
+    compare(cluster.programs, cluster.any_port(), "first_pages.py", &[&psql, &pg_dump], report)
+}
+
 pub(super) fn unsupported(cluster: &mut Cluster<'_>, report: &mut Report) -> Result<(), String> {
     compare(cluster.programs, cluster.any_port(), "unsupported.py", &[], report)
 }

@@ -24,13 +24,17 @@ impl Binder {
             ("count", 0) if has_star => Typed::constant(Value::Bool(true), DataType::Bool),
             ("count", 0) => return Err(Code::WrongObjectType.error("count() needs a *")),
             ("count" | "sum" | "min" | "max", 1) => operands.remove(0),
-            ("now" | "transaction_timestamp" | "version", 0) if has_star => {
+            ("sum" | "min" | "max", _) => return Err(no_function(name, &operands)),
+            (_, 0) if has_star => {
                 return Err(Code::WrongObjectType.error(format!("{name} is not an aggregate")));
             }
             ("now" | "transaction_timestamp", 0) => {
                 return Ok(Typed { expr: Expr::Now, data_type: DataType::Timestamptz });
             }
-            ("version", 0) => return Ok(Typed::constant(Value::text(VERSION), DataType::Text)),
+            ("version", 0) => return Ok(text(VERSION)),
+            ("current_schema", 0) => return Ok(text("public")),
+            // Pools call this to clean a session, which cannot have taken an advisory lock.
+            ("pg_advisory_unlock_all", 0) => return Ok(text("")),
             _ => return Err(no_function(name, &operands)),
         };
         let aggregate = self.aggregate(name, operand, is_distinct)?;
@@ -72,6 +76,10 @@ impl Binder {
         let aggregate = Aggregate { function, operand, is_char, is_distinct };
         Ok(Typed { expr: Expr::Aggregate(Box::new(aggregate)), data_type })
     }
+}
+
+fn text(text: &str) -> Typed {
+    Typed::constant(Value::text(text), DataType::Text)
 }
 
 fn no_function(name: &str, operands: &[Typed]) -> Error {

@@ -28,6 +28,8 @@ pub(super) struct Block {
     transaction: Option<Box<Transaction>>,
     /// Whether the transaction was dropped for its age. The client hears that at its next use.
     has_expired: bool,
+    /// Clients may set and release savepoints, but an attempt to return to one fails the block.
+    savepoints: Vec<String>,
     /// The keys to prefetch with the snapshot.
     pub(super) likely_keys: Vec<Bytes>,
 }
@@ -54,6 +56,7 @@ impl Session {
             has_statements: false,
             transaction: None,
             has_expired: false,
+            savepoints: Vec::new(),
             likely_keys: self.last_definitions.clone(),
         })
     }
@@ -154,6 +157,28 @@ impl Block {
         Ok(())
     }
 
+    pub(super) fn set_savepoint(&mut self, name: &str) -> Result<()> {
+        self.check_explicit()?;
+        if self.savepoints.len() == SAVEPOINTS_MAX {
+            let message = format!("a transaction has {SAVEPOINTS_MAX} savepoints: release some");
+            return Err(Code::LimitExceeded.error(message));
+        }
+        self.savepoints.push(name.to_owned());
+        Ok(())
+    }
+
+    /// Also releases all later savepoints.
+    pub(super) fn release_savepoint(&mut self, name: &str) -> Result<()> {
+        self.check_explicit()?;
+        let Some(position) = self.savepoints.iter().rposition(|it| it == name) else {
+            return Err(
+                Code::InvalidSavepoint.error(format!("savepoint \"{name}\" does not exist"))
+            );
+        };
+        self.savepoints.truncate(position);
+        Ok(())
+    }
+
     pub(super) fn end_statement(&mut self) {
         self.has_statements = true;
         if let Some(transaction) = &mut self.transaction {
@@ -188,6 +213,13 @@ impl Block {
         self.phase == Phase::Implicit && !self.has_statements
     }
 
+    fn check_explicit(&self) -> Result<()> {
+        if self.phase == Phase::Implicit {
+            return Err(Code::NoActiveTransaction.error("savepoints need a transaction block"));
+        }
+        Ok(())
+    }
+
     async fn transaction(&mut self, node: &Arc<Node>, name: &Arc<str>) -> Result<&mut Transaction> {
         if self.has_expired {
             return Err(too_old());
@@ -205,3 +237,5 @@ impl Block {
         Ok(self.transaction.insert(transaction))
     }
 }
+
+const SAVEPOINTS_MAX: usize = 100;

@@ -58,6 +58,14 @@ impl Session {
                 self.settings.reset_all();
                 "DISCARD ALL"
             }
+            Control::Savepoint(name) => self.block().set_savepoint(name).map(|()| "SAVEPOINT")?,
+            Control::Release(name) => self.block().release_savepoint(name).map(|()| "RELEASE")?,
+            Control::CloseAll => {
+                self.portals.clear();
+                "CLOSE CURSOR ALL"
+            }
+            // Pools send this to clean a session, which cannot have run LISTEN.
+            Control::UnlistenAll => "UNLISTEN",
         };
         let notices = warning.into_iter().map(|it| (Severity::Warning, it)).collect();
         Ok(Outcome { notices, ..Outcome::new(verb) })

@@ -63,6 +63,14 @@ impl Session {
             prepared.bytes += plan.bytes();
             prepared.plan = Mutex::new(Some(Arc::new(plan)));
         }
+        if let Some(Statement::Catalog(query)) = &prepared.statement {
+            let count = query.parameter_count().max(prepared.parameters.len());
+            prepared.parameters.resize(count, DataType::Unknown);
+            for unknown in prepared.parameters.iter_mut().filter(|it| **it == DataType::Unknown) {
+                *unknown = DataType::Text;
+            }
+            prepared.bytes += count * size_of::<DataType>();
+        }
         check_determined(&prepared.parameters)?;
         if let Some(fields) = fixed_fields(prepared.statement.as_ref())? {
             prepared.fields = Some(fields);
@@ -250,6 +258,7 @@ impl Portals {
 fn fixed_fields(statement: Option<&Statement>) -> Result<Option<Arc<[Field]>>> {
     Ok(match statement {
         Some(Statement::Explain(_)) => Some(execute::explain_fields()),
+        Some(Statement::Catalog(query)) => Some(execute::catalog_fields(query)),
         Some(Statement::ShowTables) => Some(execute::table_fields()),
         Some(Statement::ShowRanges) => Some(execute::range_fields()),
         Some(Statement::Show(name)) => Some(setting_fields(name)?),

@@ -16,7 +16,7 @@ use super::interruption::Interruption;
 use super::prepared::Prepared;
 use crate::clock::Past;
 use crate::error::{Code, Error, Result};
-use crate::execute::{self, Outcome};
+use crate::execute::{self, Inquiry, Outcome};
 use crate::expr::Folder;
 use crate::plan::{Plan, Task};
 use crate::protocol::Formats;
@@ -151,6 +151,11 @@ impl Session {
                     self.check_alone(definition.tag(), call.is_last)?;
                 }
                 execute::define(self.transaction().await?, definition).await
+            }
+            Statement::Catalog(query) => {
+                let user = Arc::clone(&self.user);
+                let inquiry = Inquiry { query, parameters: call.parameters, user: &user };
+                inquiry.answer(self.transaction().await?, formats).await
             }
             Statement::Show(name) => self.show(name, formats),
             Statement::ShowTables => execute::show_tables(self.transaction().await?, formats).await,

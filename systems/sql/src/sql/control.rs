@@ -27,6 +27,14 @@ impl Parser<'_> {
             Control::Deallocate(if self.eat("all") { None } else { Some(self.name()?) })
         } else if self.eat("discard all") {
             Control::DiscardAll
+        } else if self.eat("savepoint") {
+            Control::Savepoint(self.name()?)
+        } else if self.eat_any(&["release savepoint", "release"]) {
+            Control::Release(self.name()?)
+        } else if self.eat("close all") {
+            Control::CloseAll
+        } else if self.eat("unlisten *") {
+            Control::UnlistenAll
         } else {
             return Ok(None);
         }))

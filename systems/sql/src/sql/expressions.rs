@@ -239,6 +239,9 @@ impl Parser<'_> {
     /// Reads a column, a call of a function, or a literal after the name of its type.
     fn named(&mut self) -> Result<Expression> {
         self.refuse(&["select", "with", "table", "values (", "exists ("], "subqueries")?;
+        if self.eat("current_schema (") {
+            return self.call("current_schema".to_owned());
+        }
         if let Token::Word(word) = self.peek()
             && OTHER_EXPRESSIONS.contains(word)
         {
@@ -391,8 +394,16 @@ fn is_operator(symbol: &str) -> bool {
     symbol.bytes().all(|byte| OPERATOR_BYTES.contains(&byte))
 }
 
-const FUNCTIONS: [&str; 7] =
-    ["count", "sum", "min", "max", "now", "transaction_timestamp", "version"];
+const FUNCTIONS: [&str; 8] = [
+    "count",
+    "sum",
+    "min",
+    "max",
+    "now",
+    "pg_advisory_unlock_all",
+    "transaction_timestamp",
+    "version",
+];
 
 const OTHER_OPERATORS: &[&str] = &[
     "like",

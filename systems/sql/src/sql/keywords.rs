@@ -41,8 +41,8 @@ pub(super) static NEED_AS: Keywords = Keywords::new(
 /// Words that begin statements which the server lacks, or has only in part.
 pub(super) static OTHER_STATEMENTS: Keywords = Keywords::new(
     "alter call checkpoint close cluster comment create declare discard do drop execute fetch \
-     grant import listen load lock merge move notify prepare reassign refresh reindex release \
-     revoke savepoint security table unlisten values with",
+     grant import listen load lock merge move notify prepare reassign refresh reindex revoke \
+     security table unlisten values with",
 );
 
 /// Reserved words that begin expressions which the server lacks.

@@ -6,6 +6,7 @@ use super::keywords::{OTHER_STATEMENTS, RESERVED};
 use super::lexer::{self, Lexeme, Token};
 use super::{Control, Expression, Statement};
 use crate::error::{Code, Error, Result};
+use crate::value::DataType;
 
 /// The statements of one query.
 #[derive(Debug)]
@@ -23,7 +24,8 @@ pub(crate) fn parse(text: &str) -> Result<Script> {
         if *parser.peek() == Token::End {
             return Ok(Script { statements, tokens: parser.lexemes.len() });
         }
-        let statement = parser.statement().map_err(|error| parser.blame_catalog(error))?;
+        let first = parser.next;
+        let statement = parser.statement().or_else(|error| parser.try_catalog(first, error))?;
         statements.push(parser.mistake.take().map_or(statement, Statement::Invalid));
         if !parser.is_at_end() {
             return Err(parser.unexpected());
@@ -34,6 +36,12 @@ pub(crate) fn parse(text: &str) -> Result<Script> {
 /// Parses the stored default of a column.
 pub(crate) fn parse_expression(text: &str) -> Result<Expression> {
     Parser::new(text)?.expression()
+}
+
+/// Returns the type that `text` names, if the server has it.
+pub(crate) fn parse_type(text: &str) -> Option<DataType> {
+    let mut parser = Parser::new(text).ok()?;
+    parser.data_type().ok().filter(|_| *parser.peek() == Token::End)
 }
 
 pub(super) struct Parser<'a> {
@@ -83,7 +91,7 @@ impl<'a> Parser<'a> {
 
     fn refuse_chain(&mut self, control: &Control) -> Result<()> {
         if matches!(control, Control::Commit | Control::Rollback) {
-            self.refuse(&["to"], "savepoints")?;
+            self.refuse(&["to"], "ROLLBACK TO SAVEPOINT")?;
             self.refuse(&["prepared"], "prepared transactions")?;
             self.refuse(&["and chain"], "AND CHAIN")?;
             self.eat("and no chain");
@@ -91,7 +99,18 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// The queries behind `\d` of psql need many features, but the catalog is the one that counts.
+    /// Reads the statement at `first` once more, after it has failed with `error`.
+    fn try_catalog(&mut self, first: usize, error: Error) -> Result<Statement> {
+        if error.code != Code::Unsupported {
+            return Err(error);
+        }
+        self.next = first;
+        self.depth = 0;
+        self.mistake = None;
+        self.catalog_query().map(Statement::Catalog).ok_or_else(|| self.blame_catalog(error))
+    }
+
+    /// The queries of tools such as `pg_dump` need many features, but the catalog counts most.
     fn blame_catalog(&self, error: Error) -> Error {
         let is = |lexeme: &Lexeme<'_>, word| matches!(&lexeme.token, Token::Word(it) if it == word);
         let mut pairs = self.lexemes.windows(2);
@@ -202,7 +221,11 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn peek_at(&self, distance: usize) -> &Token<'a> {
-        self.lexemes.get(self.next + distance).map_or(&Token::End, |lexeme| &lexeme.token)
+        self.token_at(self.next + distance)
+    }
+
+    pub(super) fn token_at(&self, index: usize) -> &Token<'a> {
+        self.lexemes.get(index).map_or(&Token::End, |lexeme| &lexeme.token)
     }
 
     pub(super) fn is(&self, phrase: &str) -> bool {
@@ -267,5 +290,5 @@ impl<'a> Parser<'a> {
 }
 
 fn no_catalog() -> Error {
-    Error::unsupported("pg_catalog; try SHOW TABLES")
+    Error::unsupported("this query of pg_catalog; try \\d in psql, or SHOW TABLES")
 }

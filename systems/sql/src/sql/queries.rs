@@ -8,6 +8,7 @@ use super::{
     Update,
 };
 use crate::error::{Code, Error, Result};
+use crate::value::DataType;
 
 impl Parser<'_> {
     pub(super) fn query(&mut self) -> Result<Option<Query>> {
@@ -158,10 +159,12 @@ impl Parser<'_> {
         let alias = if self.eat("as") { Some(self.name()?) } else { None };
         self.refuse(&["( select", "( with", "( values (", "( ("], "INSERT from a query")?;
         let columns = if self.is("(") { Some(self.tuple(Self::target_column)?) } else { None };
-        self.refuse(&["select", "with", "table", "("], "INSERT from a query")?;
+        self.refuse(&["with", "table", "("], "INSERT from a query")?;
         self.refuse_keywords(&["overriding"])?;
         let rows = if columns.is_none() && self.eat("default values") {
             vec![Vec::new()]
+        } else if self.eat("select") {
+            self.numbered_rows()?.ok_or_else(|| Error::unsupported("INSERT from a query"))?
         } else {
             self.expect("values")?;
             self.list(|parser| parser.tuple(Self::expression))?
@@ -170,6 +173,37 @@ impl Parser<'_> {
         let on_conflict = if self.eat("on conflict") { Some(self.on_conflict()?) } else { None };
         let returning = self.returning()?;
         Ok(Insert { source: Source { table, alias }, columns, rows, on_conflict, returning })
+    }
+
+    /// Reads `a::int, .. FROM (VALUES (1, .., 0), ..) AS v (a, .., n) ORDER BY n`, with which
+    /// `SQLAlchemy` inserts several rows in order. Returns `None` for any other query.
+    fn numbered_rows(&mut self) -> Result<Option<Vec<Vec<Expression>>>> {
+        let items = self.list(Self::expression)?;
+        if !self.eat("from ( values") {
+            return Ok(None);
+        }
+        let lists = self.list(|parser| parser.tuple(Self::expression))?;
+        let has_alias = self.eat(") as") && self.name().is_ok() && self.is("(");
+        let mut names = if has_alias { self.tuple(Self::name)? } else { return Ok(None) };
+        let is_ordered = self.eat("order by") && self.name().ok() == names.pop();
+        if !is_ordered || self.is_any(&["asc", "desc", "nulls", "using", ","]) {
+            return Ok(None);
+        }
+
+        let casts = items.iter().zip(&names).map(|(item, name)| cast_of(item, name));
+        let casts = casts.collect::<Option<Vec<_>>>().filter(|_| items.len() == names.len());
+        let Some(casts) = casts else { return Ok(None) };
+        let mut rows = Vec::new();
+        for (mut list, number) in lists.into_iter().zip(0..) {
+            let is_next =
+                list.pop().is_some_and(|it| matches!(it.form, Form::Integer(it) if it == number));
+            if !is_next || list.len() != casts.len() {
+                return Ok(None);
+            }
+            let cast = |(value, to): (_, &DataType)| Expression::new(Form::Cast(*to), vec![value]);
+            rows.push(list.into_iter().zip(&casts).map(cast).collect::<Result<_>>()?);
+        }
+        Ok(Some(rows))
     }
 
     fn on_conflict(&mut self) -> Result<OnConflict> {
@@ -225,6 +259,14 @@ impl Parser<'_> {
 
     fn returning(&mut self) -> Result<Vec<Item>> {
         if self.eat("returning") { self.list(Self::item) } else { Ok(Vec::new()) }
+    }
+}
+
+/// Returns the type to which `item` casts the column `name`, if that is all it does.
+fn cast_of(item: &Expression, name: &str) -> Option<DataType> {
+    match (&item.form, &item.operands.first()?.form) {
+        (Form::Cast(to), Form::Column { table: None, name: column }) if column == name => Some(*to),
+        _ => None,
     }
 }
 

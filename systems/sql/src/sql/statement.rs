@@ -1,6 +1,6 @@
 //! Statements as they are written.
 
-use super::Query;
+use super::{CatalogQuery, Query};
 use crate::error::Error;
 use crate::value::DataType;
 
@@ -10,6 +10,7 @@ pub(crate) enum Statement {
     Invalid(Error),
     Query(Query),
     Explain(Query),
+    Catalog(CatalogQuery),
     Define(Definition),
     Copy(CopyFrom),
     CopyTo {
@@ -134,6 +135,10 @@ pub(crate) enum Control {
     /// `None` removes all prepared statements.
     Deallocate(Option<String>),
     DiscardAll,
+    Savepoint(String),
+    Release(String),
+    CloseAll,
+    UnlistenAll,
 }
 
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use quorate_shards::transactions::Isolation;
 
-use super::Transaction;
+use super::{PAGE_KEYS_MAX, Transaction};
 use crate::error::{Code, Error, Result};
 use crate::node::Node;
 use crate::table::key::{self, FIRST_DATABASE};
@@ -74,6 +74,24 @@ impl Transaction {
         Ok(self.keys.validate(key::database(&name))?)
     }
 
+    /// Returns the names of all databases, in their order.
+    pub(crate) async fn all_databases(&mut self) -> Result<Vec<String>> {
+        let mut names = vec![FIRST_DATABASE.to_owned()];
+        let mut memory = self.node.memory.empty_reservation();
+        let mut keys = key::span(key::DATABASES);
+        loop {
+            let page = self.scan(keys.clone(), PAGE_KEYS_MAX).await?;
+            for (key, _) in page.items.iter().filter(|(_, state)| state == CREATED) {
+                names.push(String::from_utf8_lossy(&key[key::DATABASES.len()..]).into_owned());
+            }
+            memory.resize(names.len() * NAME_BYTES)?;
+            let Some(next) = page.next else { break };
+            keys.start = next;
+        }
+        names.sort();
+        Ok(names)
+    }
+
     async fn state_of(&mut self, name: &str) -> Result<State> {
         if name == FIRST_DATABASE {
             return Ok(State::Created);
@@ -104,6 +122,9 @@ async fn is_upgraded(node: &Node) -> Result<bool> {
 fn undefined_database(name: &str) -> Error {
     Code::UndefinedDatabase.error(format!("database \"{name}\" does not exist"))
 }
+
+/// An estimate for the memory of one name.
+const NAME_BYTES: usize = 96;
 
 const CREATED: &[u8] = &[1];
 const DROPPED: &[u8] = &[2];

@@ -55,7 +55,9 @@ class Comparison:
                 self.write(writes.insert(literals, table), table)
             elif choice < 0.02:
                 self.write(several_statements(random, table), table)
-            elif choice < 0.07:
+            elif choice < 0.035:
+                self.send(create_index(random, table))
+            elif choice < 0.08:
                 self.write(mistake(literals, table), table)
             elif choice < 0.4:
                 self.write(pick(random, WRITES)(literals, table), table)
@@ -148,6 +150,13 @@ def several_statements(random: Random, table: Table) -> Request:
     return Request(f"{write.sql}; {last};")
 
 
+def create_index(random: Random, table: Table) -> Request:
+    """An index changes no answer. Names repeat, so that no table gets too many."""
+    name = f"i{TABLE_NAMES.index(table.name)}_{random.randrange(4)}"
+    columns = ", ".join(it.name for it in random.sample(table.columns, random.randint(1, 2)))
+    return Request(f"DROP INDEX IF EXISTS {name}; CREATE INDEX {name} ON {table.name} ({columns})")
+
+
 def mistake(literals: Literals, table: Table) -> Request:
     """Fills a line of `mistakes.sql` with the names of a table, and with typed operands."""
     expressions = Expressions(literals, table, [""])
@@ -230,6 +239,7 @@ SHARES_MIN = {
 }
 REQUIRED_OUTCOMES = [
     *["COMMIT", "ROLLBACK", "DROP TABLE", "TRUNCATE TABLE", "21000", "22001", "22003", "22012"],
+    "CREATE INDEX",
     *["22P02", "23502", "23505", "25P02", "42601", "42703", "42804", "42883", "42P01"],
 ]
 
