@@ -11,13 +11,16 @@ use crate::{Applied, Compare, Done, Refused, Txn};
 struct Choice {
     /// Whether it is the first branch.
     succeeded: bool,
-    steps: Vec<Step>,
+    operations: Vec<Operation>,
 }
 
 enum Step {
     /// The next operation of the flat list.
     Operation,
-    Nested(Choice),
+    Nested {
+        succeeded: bool,
+        steps: Vec<Self>,
+    },
 }
 
 impl Store {
@@ -29,32 +32,44 @@ impl Store {
 
     pub(super) fn apply_txn(&mut self, txn: Txn) -> Result<Applied, Refused> {
         txn.check()?;
-        let mut operations = Vec::new();
-        let Choice { succeeded, steps } = self.choose(txn, &mut operations);
+        let Choice { succeeded, operations } = self.choose(txn);
 
-        let results = nest_results(steps, &mut self.write(operations)?.into_iter());
+        // Most transactions are flat already, and need not allocate further lists.
+        let results = if operations.iter().any(|it| matches!(it, Operation::Nested(_))) {
+            let mut flat = Vec::new();
+            let steps = self.flatten(operations, &mut flat);
+            nest_results(steps, &mut self.write(flat)?.into_iter())
+        } else {
+            self.write(operations)?
+        };
         Ok(Applied { succeeded, revision: self.revision(), results })
     }
 
-    /// Takes the first branch whose conditions all hold, and appends its operations to `flat`.
-    fn choose(&self, txn: Txn, flat: &mut Vec<Operation>) -> Choice {
+    /// Takes the first branch whose conditions all hold.
+    fn choose(&self, txn: Txn) -> Choice {
         let mut branches = txn.into_branches();
         let taken = branches.iter().position(|branch| self.are_true(&branch.when));
         let operations = match taken {
             Some(position) => branches.swap_remove(position).then,
             None => Vec::new(),
         };
+        Choice { succeeded: taken == Some(0), operations }
+    }
 
+    /// Appends `operations` to `flat`, with the chosen operations in place of each nested
+    /// transaction.
+    fn flatten(&self, operations: Vec<Operation>, flat: &mut Vec<Operation>) -> Vec<Step> {
         let mut steps = Vec::with_capacity(operations.len());
         for operation in operations {
             if let Operation::Nested(inner) = operation {
-                steps.push(Step::Nested(self.choose(*inner, flat)));
+                let Choice { succeeded, operations } = self.choose(*inner);
+                steps.push(Step::Nested { succeeded, steps: self.flatten(operations, flat) });
             } else {
                 steps.push(Step::Operation);
                 flat.push(operation);
             }
         }
-        Choice { succeeded: taken == Some(0), steps }
+        steps
     }
 
     fn is_true(&self, condition: &Compare) -> bool {
@@ -74,7 +89,7 @@ fn nest_results(steps: Vec<Step>, flat: &mut impl Iterator<Item = Done>) -> Vec<
     for step in steps {
         results.push(match step {
             Step::Operation => flat.next().expect("each operation has a result"),
-            Step::Nested(Choice { succeeded, steps }) => {
+            Step::Nested { succeeded, steps } => {
                 Done::Nested { succeeded, results: nest_results(steps, flat) }
             }
         });

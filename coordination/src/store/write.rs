@@ -128,7 +128,7 @@ impl Effects {
                 Ok(self.put(batch, key, value, lease))
             }
             Operation::Delete(keys) => Ok(self.delete(batch, &keys)),
-            Operation::Nested(_) => unreachable!("`choose` has replaced it with its operations"),
+            Operation::Nested(_) => unreachable!("`flatten` has replaced it with its operations"),
         }
     }
 
