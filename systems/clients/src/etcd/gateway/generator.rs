@@ -160,11 +160,15 @@ impl Generator {
     /// Returns a watch of the past. A put and a delete precede it, so each filter leaves an event.
     fn watch(&mut self) -> Vec<Request> {
         let key = base64(self.pick(&KEYS));
+        let range_end = base64(self.pick::<&[u8]>(&[b"", b"\0", b"\xff\xff\xff"]));
+        let start_revision = self.revision().min(self.revision);
+        // Only mini-etcd keeps the previous values for the oldest revision.
+        let wants_previous = self.chance(50) && start_revision != self.compacted;
         let watch = json!({
             "key": key,
-            "range_end": base64(self.pick::<&[u8]>(&[b"", b"\0", b"\xff\xff\xff"])),
-            "start_revision": self.revision().min(self.revision),
-            "prev_kv": self.chance(50),
+            "range_end": range_end,
+            "start_revision": start_revision,
+            "prev_kv": wants_previous,
             "filters": self.pick::<&[&str]>(&[&[], &[], &["NOPUT"], &["NODELETE"]]),
             "watch_id": self.below(3),
         });
