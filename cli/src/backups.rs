@@ -1,5 +1,7 @@
 //! The commands `backup`, `verify` and `restore`.
 
+mod padding;
+
 use std::error::Error;
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read, Seek as _, Write};
@@ -66,7 +68,10 @@ pub(crate) async fn spool(config: &ClientConfig) -> Outcome<Spooled> {
 pub(crate) async fn verify(file: &Path) -> Outcome {
     match bucket::url_of(file) {
         Some(url) => bucket::verify(url).await,
-        None => verify_from(open(file, "verifying")?),
+        None => {
+            let bytes = padding::unpadded_bytes(file).unwrap_or(u64::MAX);
+            verify_from(open(file, "verifying")?.take(bytes))
+        }
     }
 }
 

@@ -38,6 +38,16 @@ async fn only_a_whole_backup_is_restored_and_only_into_an_empty_directory() {
     }
     assert!(!fs::exists(site.path("data2")).unwrap());
     site.fail("restore saved --config n1.toml", "has the log of a node").await;
+
+    // mini-etcd pads its snapshots for `etcdctl`.
+    let mut padded = whole.clone();
+    padded.resize((whole.len() + 8).next_multiple_of(512) - 8, 0);
+    padded.extend((whole.len() as u64).to_be_bytes().into_iter().chain([0xaa; 32]));
+    fs::write(site.path("padded"), &padded).unwrap();
+    site.succeed("verify padded").await;
+    padded[whole.len() - 12] ^= 1;
+    fs::write(site.path("padded"), &padded).unwrap();
+    site.fail("verify padded", "corrupt").await;
     site.fail("verify missing", "cannot open missing").await;
 
     assert_eq!(site.pipe("restore - --config n2.toml", whole).await.code, Some(0));

@@ -250,3 +250,27 @@ async fn hosts_are_restored_from_the_last_backup_of_all_parts_in_a_bucket() {
     site.until("status", |ran| ran.code == Some(0)).await;
     join_all(restored.iter().map(|it| it.assert_has(1))).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tool_finds_a_host_behind_its_main_part_without_being_refused() {
+    let site = prepare().await;
+    for has_tls in [true, false] {
+        let mut config = HostConfig::from_file(site.path("n1.toml")).unwrap();
+        config.peers.retain(|node, _| *node == NodeId(1));
+        config.bootstrap = true;
+        config.main_part = Some("words".to_owned());
+        if !has_tls {
+            config.tls = None;
+            fs::remove_file(site.path("client.toml")).unwrap();
+        }
+        let host = Host::start(config).await.unwrap();
+        let words = Node::<Words>::on(&host, "words").await.unwrap();
+
+        let arguments = format!("status --addresses {}", site.peer(1));
+        let status = site.until(&arguments, |ran| ran.code == Some(0)).await.text();
+        assert!(status.contains("1 of 1 hosts answer"), "{status}");
+        let status = words.status().await.unwrap();
+        assert_eq!((status.refused_connections, status.bad_frames), (0, 0));
+        host.stop().await;
+    }
+}

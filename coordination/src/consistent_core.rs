@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use quorate::internal::{BeforeStop, attach, open_part};
+use quorate::internal::{BeforeStop, Restore, attach, open_part_with};
 use quorate::{Config, Host, Node, StartError};
 use quorate_clocks::Revision;
 use quorate_core::{Runtime as _, Timer};
@@ -19,7 +19,7 @@ use crate::store::TTL_MIN;
 use crate::waiters::Waiters;
 use crate::{
     Applied, Candidate, Command, Failed, KeyValue, Keys, Lease, LeaseId, Lock, Refused, Store, Txn,
-    Watch, Watches, queries,
+    Watch, Watches, queries, restore_with_leases,
 };
 
 /// The member of a small consistent store in this process. It is cheap to clone.
@@ -129,7 +129,31 @@ impl ConsistentCore {
         name: &str,
         tune: impl FnOnce(&mut Config) + Send,
     ) -> Result<Self, StartError> {
-        let (opening, config) = open_part(host, name, "consistent-core", tune).await?;
+        Self::open(host, name, tune, |config, backup| quorate::restore(config, backup)).await
+    }
+
+    /// Like [`on_with`](Self::on_with), but a restore of the host keeps the leases and their keys,
+    /// as [`restore_with_leases`] does.
+    ///
+    /// # Errors
+    ///
+    /// As for [`quorate::Node::on_with`].
+    pub async fn on_keeping_leases(
+        host: &Host,
+        name: &str,
+        tune: impl FnOnce(&mut Config) + Send,
+    ) -> Result<Self, StartError> {
+        Self::open(host, name, tune, |config, backup| restore_with_leases(config, backup)).await
+    }
+
+    async fn open(
+        host: &Host,
+        name: &str,
+        tune: impl FnOnce(&mut Config) + Send,
+        restore: Restore,
+    ) -> Result<Self, StartError> {
+        let (opening, config) =
+            open_part_with(host, name, "consistent-core", tune, restore).await?;
         let core = start_member(config).await?;
 
         // The host keeps the task alive, which also ends the leases of other processes.

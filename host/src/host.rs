@@ -9,6 +9,7 @@
 //! part, opening, part_file  open a part, and give its handle access to the host
 //! catalog, survey           keep the list of parts and hosts, and exchange it with the peers
 //! bootstrap, reconcile      decide when a part with an empty directory may start
+//! main_part, custom         follow a part that decides the hosts; run the application's own cores
 //! claims                    detect the rollback of a part that has no peers
 //! tunnel, storages          run on the application's HTTP port, or on its own storage
 //! admin, status, metrics    answer operators and monitoring
@@ -25,9 +26,11 @@ mod config;
 #[cfg(test)]
 mod conformance;
 mod context;
+mod custom;
 mod dial;
 #[cfg(fuzzing)]
 pub mod fuzzing;
+mod main_part;
 mod members;
 mod metrics;
 #[cfg(feature = "http")]
@@ -53,6 +56,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use futures::channel::mpsc::UnboundedSender;
 use futures::channel::oneshot;
@@ -72,7 +76,9 @@ pub(crate) use self::backup::CHUNK_BYTES;
 pub use self::backup::{BackupInfo, Capture, is_backup, verify_backup};
 pub use self::builder::HostBuilder;
 pub use self::config::{HostConfig, PartConfig};
+pub use self::custom::{CustomPart, Operable};
 pub use self::dial::client_runtime;
+pub use self::main_part::Roster;
 pub use self::metrics::{counter, gauge};
 #[cfg(feature = "http")]
 pub use self::monitoring::MonitoringService;
@@ -107,12 +113,14 @@ pub use self::tunnel::websocket::HttpService;
 ///
 /// The answers come from the list of all parts that have ever run, which every host stores. A host
 /// with an empty directory must copy this list from a peer before its answer counts.
-/// [`HostConfig::bootstrap`] creates the first list.
+/// [`HostConfig::bootstrap`] creates the first list. A [main part](HostConfig::main_part)
+/// bootstraps by its own rules instead.
 ///
 /// # Invariants
 ///
 /// - A part gets only connections that its peer has opened for the same name.
-/// - A part that a reachable host has known never bootstraps again, unless an operator says so.
+/// - The host never lets a part that a reachable host has known bootstrap again, unless an operator
+///   says so.
 /// - A held part has acknowledged nothing.
 /// - A handle keeps the same files in its directory whether or not it runs on a host.
 #[derive(Clone)]
@@ -136,6 +144,8 @@ struct Shared {
     recoveries: Mutex<Recoveries>,
     /// The server for other hosts and operators. `None` once the host has stopped.
     admin: Mutex<Option<rpc::Server>>,
+    /// The number of membership changes that this host coordinates at the moment.
+    open_changes: AtomicUsize,
     /// Serializes writes to the catalog and to the `PART` files.
     write_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -216,8 +226,8 @@ impl Host {
         self.shared.status().await
     }
 
-    /// Returns the metrics of all parts in the text format of Prometheus, each with the label
-    /// `part`. `docs/monitoring.md` lists them.
+    /// Returns the metrics of all parts in the text format of Prometheus, which
+    /// `docs/monitoring.md` lists. They have the label `part`, except in main and custom parts.
     #[doc(alias = "prometheus")]
     pub async fn metrics(&self) -> String {
         self.shared.metrics().await
@@ -257,6 +267,14 @@ impl Shared {
         let Registry { stored, opening, attached, .. } = &*self.registry.lock();
         let is_unopened = |name: &&String| !attached.contains_key(*name);
         stored.iter().filter(is_unopened).chain(opening).cloned().collect()
+    }
+
+    /// Tells all parts that the hosts or their addresses have changed.
+    fn report_new_hosts(&self) {
+        for attached in self.attached() {
+            attached.part.refresh_addresses();
+            attached.operations.handle_new_hosts();
+        }
     }
 
     fn attached(&self) -> Vec<Attached> {

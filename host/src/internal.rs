@@ -16,7 +16,7 @@ pub use quorate_wal::data_dir::Place;
 #[cfg(fuzzing)]
 pub use crate::host::fuzzing::decode_all;
 pub use crate::host::{
-    AdminClient, Capture, Kind, MemberChange, Members, Opening, Operations, Part, Recovery,
+    AdminClient, Capture, Kind, MemberChange, Members, Opening, Operations, Part, Recovery, Roster,
     Selection, check_address, client_runtime, counter, gauge, is_backup, verify_backup,
 };
 #[cfg(feature = "http")]

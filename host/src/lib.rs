@@ -40,7 +40,8 @@ pub use host::HttpService;
 #[cfg(feature = "http")]
 pub use host::MonitoringService;
 pub use host::{
-    AdminError, BackupInfo, Host, HostBuilder, HostConfig, HostStatus, PartConfig, PartStatus,
+    AdminError, BackupInfo, CustomPart, Host, HostBuilder, HostConfig, HostStatus, MemberChange,
+    Operable, PartConfig, PartStatus, verify_backup,
 };
 pub use quorate_core::{self, Bytes, Certainty, NodeId, ParseIdError};
 pub use quorate_transport::{self, Application};

@@ -4,6 +4,8 @@
 
 mod backups;
 mod bootstrap;
+#[cfg(feature = "tls")]
+mod custom;
 mod directories;
 mod families;
 mod full_disk;

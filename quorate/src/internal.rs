@@ -29,7 +29,7 @@ pub use crate::server::Server;
 pub use crate::server::directory::{
     check_sharded, end_recovery, has_lost_log, is_recovering, is_sharded, write_sharded,
 };
-pub use crate::server::part::{BeforeStop, open_part};
+pub use crate::server::part::{BeforeStop, Restore, open_part, open_part_with};
 pub use crate::state::disk::{Buffered, Commits, Export, horizon_of, take_field};
 pub use crate::state::machine::KeyError;
 pub use crate::state::program::program;

@@ -18,6 +18,7 @@ mod identity;
 mod load;
 mod lockstep;
 #[cfg(feature = "http")]
+mod main_part;
 mod monitoring;
 mod old_copies;
 mod operators;

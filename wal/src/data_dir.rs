@@ -233,6 +233,10 @@ const OWNER: &str = "NODE";
 /// parts, so `NODE` would collide with a part named `node` on a case-insensitive file system.
 pub const HOST_OWNER: &str = "host.owner";
 
+/// The name of a host's own disk, or of its directory inside that of its main part. It cannot
+/// collide, because part names begin with a letter.
+pub const HOST_DIRECTORY: &str = "_host";
+
 /// The file in which a host notes the name and the members of a part.
 pub const PART: &str = "PART";
 

@@ -105,7 +105,8 @@ impl Shared {
     }
 
     async fn answer(self: &Arc<Self>, call: &rpc::Request) -> Result<Bytes, String> {
-        let request = self.authorize(call).inspect_err(|_| self.context.router.count_refusal())?;
+        let request =
+            self.authorize(call).inspect_err(|why| self.context.refuse_call(call, why))?;
         self.perform(request).await
     }
 

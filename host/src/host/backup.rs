@@ -25,7 +25,7 @@ use quorate_core::{Bytes, NodeId, Runtime as _};
 
 use super::admin::{AdminError, Request, Selection, Statuses};
 use super::part_file::PartFile;
-use super::{Host, Shared};
+use super::{Host, Operable, Shared};
 
 pub use self::format::{BackupInfo, is_backup, verify_backup};
 pub(super) use self::format::{Block, BlockReader, BlockWriter, Form, Section};
@@ -160,6 +160,7 @@ impl Collector {
             parts.entry(&part.name).or_default();
         }
 
+        self.check_custom_parts(selection)?;
         selection.check(parts.keys().copied())?;
         parts.retain(|name, _| selection.includes(name));
 
@@ -172,6 +173,24 @@ impl Collector {
             collected.map_err(|reason| format!("cannot back up `{name}`: {reason}"))?;
         }
         self.write(Block::End { omissions: self.omissions.clone() }).await
+    }
+
+    /// Fails if the backup would silently lack the data of a custom part.
+    fn check_custom_parts(&mut self, selection: &Selection) -> Result<(), String> {
+        for attached in self.host.attached() {
+            let name = attached.part.name();
+            let has_data = attached.operations.custom().is_some_and(Operable::has_data);
+            if !has_data || !selection.includes(name) {
+                continue;
+            }
+
+            let omission = format!("`{name}`: this part does not support backups");
+            if !self.is_forced {
+                return Err(format!("cannot back up {omission}"));
+            }
+            self.omissions.push(omission);
+        }
+        Ok(())
     }
 
     /// Returns the nodes that may have acknowledged data of a part.

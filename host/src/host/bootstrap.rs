@@ -43,6 +43,8 @@ pub(super) struct View {
     /// The answer that this host would give to a survey.
     pub(super) own: Survey,
     pub(super) hosts: BTreeSet<NodeId>,
+    /// Whether the identity comes from a main part, and not from the hosts.
+    pub(super) has_main_part: bool,
     /// The latest answers of the peers that are reachable, and belong to this cluster.
     pub(super) answers: BTreeMap<NodeId, Survey>,
 }
@@ -80,7 +82,10 @@ impl View {
             }
             catalog.merge(&answer.catalog);
         }
-        if catalog.identity.is_none() && self.bootstraps_cluster() {
+
+        if self.has_main_part {
+            catalog.identity = self.own.catalog.identity;
+        } else if catalog.identity.is_none() && self.bootstraps_cluster() {
             catalog.identity = Some(new_identity);
         }
         catalog
@@ -90,6 +95,10 @@ impl View {
     pub(super) fn why_not_established(&self) -> Option<String> {
         if self.own.catalog.identity.is_some() {
             return None;
+        }
+
+        if self.has_main_part {
+            return Some("the main part has not bootstrapped or joined a cluster yet".to_owned());
         }
 
         let silent = self.silent_hosts();
@@ -217,8 +226,9 @@ impl View {
             ));
         }
 
-        // A local part exists separately at each host, so the other hosts need not agree.
-        if part.kind.members == Members::Local {
+        // A local part exists separately at each host, so the other hosts need not agree. But an
+        // identity from a main part does not prove that this host has their catalogs.
+        if part.kind.members == Members::Local && !self.has_main_part {
             return Decision::Release;
         }
 

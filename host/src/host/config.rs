@@ -54,6 +54,22 @@ pub struct HostConfig {
     /// The files for mutual TLS, for all parts and their clients. Default: none.
     #[cfg(feature = "tls")]
     pub tls: Option<crate::TlsConfig>,
+    /// The part that decides which hosts the cluster has. It must be a `Node`, `Shards` or another
+    /// handle with Raft, and have this name at all hosts. Default: none.
+    ///
+    /// Set this if the application adds and removes members through that handle, or to move a
+    /// standalone handle onto a host without changing an address:
+    ///
+    /// - The part talks to its peers as a standalone handle does, on the port of the host. Its
+    ///   peers may therefore run with or without a host.
+    /// - Its metrics have no label `part`.
+    /// - The hosts are its members. `peers` applies until the part knows them, and adds addresses.
+    /// - With [`bootstrap`](Self::bootstrap), it bootstraps as a standalone handle does. Without
+    ///   that, and after a restore or a recovery, an empty part waits until it is added or rebuilt.
+    ///
+    /// To keep the directory of a standalone handle, name it as [`PartConfig::data`]. The `data` of
+    /// the host may be `_host` inside that directory.
+    pub main_part: Option<String>,
     /// The settings of individual parts, by name. Most parts need none.
     pub parts: BTreeMap<String, PartConfig>,
 }
@@ -102,6 +118,7 @@ impl HostConfig {
             http_address: None,
             #[cfg(feature = "tls")]
             tls: None,
+            main_part: None,
             parts: BTreeMap::new(),
         }
     }
@@ -110,6 +127,10 @@ impl HostConfig {
     pub(super) fn listen_address(&self) -> Option<&str> {
         let own = self.peers.get(&self.node).filter(|address| !is_url(address));
         self.listen.as_ref().or(own).map(|address| address.trim())
+    }
+
+    pub(super) fn is_main_part(&self, name: &str) -> bool {
+        self.main_part.as_deref() == Some(name)
     }
 
     /// Checks all settings but the addresses, whose form depends on the transport.
@@ -126,6 +147,9 @@ impl HostConfig {
             return Err(invalid("http_address", reason));
         }
 
+        if let Some(name) = &self.main_part {
+            check_part_name(name)?;
+        }
         for (name, part) in &self.parts {
             check_part_name(name)?;
             let wrong = |reason| StartError::Part { name: name.clone(), reason };
@@ -135,6 +159,12 @@ impl HostConfig {
     }
 
     pub(super) fn check_addresses(&self) -> Result<(), StartError> {
+        // A main part has the rules of a standalone handle. For example, `peers` may still list a
+        // removed member at the address of its successor.
+        if self.main_part.is_some() {
+            return Ok(());
+        }
+
         let mut owners = BTreeMap::new();
         for (node, address) in &self.peers {
             // This host may use port 0, which works as long as no peer has to dial it.
@@ -186,6 +216,7 @@ macro_rules! serde_config {
                 bootstrap: bool,
                 trusts_network: bool,
                 http_address: Option<String>,
+                main_part: Option<String>,
                 parts: BTreeMap<String, PartConfig>,
                 $($tls: Option<crate::TlsConfig>,)?
             }

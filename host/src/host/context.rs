@@ -9,11 +9,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_core::NodeId;
 use quorate_transport::any_runtime::AnyRuntime;
-use quorate_wal::data_dir::{PART, Place};
+use quorate_transport::rpc;
+use quorate_wal::data_dir::{HOST_DIRECTORY, PART, Place};
 
 use super::HostConfig;
 use super::builder::OpenDisk;
 use super::catalog::Catalog;
+use super::main_part::MainPartHosts;
 use super::router::Router;
 use crate::StartError;
 use crate::security::Security;
@@ -32,6 +34,8 @@ pub(super) struct Context {
     pub(super) disks: Disks,
     /// The catalog as it is on disk. A change appears here only after it has been saved.
     pub(super) catalog: Mutex<Catalog>,
+    /// Empty unless the host has a main part.
+    pub(super) main_part_hosts: Mutex<MainPartHosts>,
     /// The problems of the host itself, by their topics.
     pub(super) warnings: Mutex<BTreeMap<&'static str, String>>,
 }
@@ -64,8 +68,15 @@ struct UserDisks {
 }
 
 impl Context {
-    /// Returns the hosts in the settings and those that were added, without the removed ones.
+    /// Returns the members of the main part, if there is one. Otherwise returns the hosts in the
+    /// settings and those that were added, without the removed ones.
     pub(super) fn hosts(&self) -> BTreeSet<NodeId> {
+        if self.config.main_part.is_some() {
+            let MainPartHosts { members, joining } = &*self.main_part_hosts.lock();
+            let known = if members.is_empty() { &self.config.peers } else { members };
+            return known.keys().chain(joining.keys()).copied().collect();
+        }
+
         let catalog = self.catalog.lock();
         let all = self.config.peers.keys().chain(catalog.hosts.keys()).copied();
         all.filter(|node| !catalog.hosts.get(node).is_some_and(|entry| entry.is_removed)).collect()
@@ -78,13 +89,30 @@ impl Context {
             return vec![node.to_string()];
         }
 
-        // Either the catalog or the settings may be out of date, so return both addresses.
-        let added = self.catalog.lock().hosts.get(&node).map(|entry| entry.address.clone());
+        let added = if self.config.main_part.is_some() {
+            let MainPartHosts { members, joining } = &*self.main_part_hosts.lock();
+            joining.get(&node).or_else(|| members.get(&node)).cloned()
+        } else {
+            self.catalog.lock().hosts.get(&node).map(|entry| entry.address.clone())
+        };
+
+        // Either the cluster or the settings may be out of date, so return both addresses.
         let configured = self.config.peers.get(&node).map(|address| address.trim().to_owned());
         let mut addresses: Vec<String> = added.into_iter().chain(configured).collect();
         addresses.retain(|address| !address.is_empty());
         addresses.dedup();
         addresses
+    }
+
+    /// Counts and logs a call that is invalid or not allowed.
+    pub(super) fn refuse_call(&self, call: &rpc::Request, reason: &str) {
+        self.router.count_refusal();
+        #[cfg(feature = "tracing")]
+        {
+            let node = self.config.node.0;
+            tracing::warn!(node, peer = %call.from, names = ?call.names, reason, "call refused");
+        }
+        _ = (call, reason); // unused without the feature `tracing`
     }
 
     /// Sets or clears the warning for `topic`, and logs it if it is new.
@@ -116,7 +144,7 @@ impl Disks {
 
     /// Returns the directory of the host itself. May block.
     pub(super) fn of_host(&self) -> Result<Place, StartError> {
-        self.open(HOST_DISK, self.data.clone())
+        self.open(HOST_DIRECTORY, self.data.clone())
     }
 
     /// Returns the directory of the part `name`. May block.
@@ -151,6 +179,3 @@ impl Disks {
 pub(super) fn failed(place: &Place) -> impl FnOnce(io::Error) -> StartError {
     |error| StartError::Open { path: place.path().to_owned(), source: error.into() }
 }
-
-/// The name of the host's own disk. It cannot collide, because part names begin with a letter.
-const HOST_DISK: &str = "_host";

@@ -4,14 +4,15 @@
 //! `connect` sends the preamble that names the part, and `listen` registers with the host's router
 //! instead of opening a port.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::AsyncWriteExt as _;
 use futures::future::{BoxFuture, FutureExt as _, select};
-use quorate_core::Runtime as _;
+use parking_lot::Mutex;
+use quorate_core::{NodeId, Runtime as _};
 use quorate_transport::any_runtime::{AnyListener, AnyNetwork, AnyRuntime, AnyStream};
 
 use super::bootstrap::Hold;
@@ -29,10 +30,15 @@ pub(super) struct ChannelNetwork {
     /// No connection is made until this is released.
     pub(super) hold: Option<Arc<Hold>>,
     /// The addresses that the peers used when they ran standalone. These expect no preamble.
-    pub(super) former_addresses: BTreeSet<String>,
+    pub(super) former_peers: FormerPeers,
+    /// Whether this is the network of a main part's peers, which never get a preamble.
+    pub(super) is_main: bool,
     /// The port that this part used when it ran standalone, and still listens on while it migrates.
     pub(super) former_port: Option<SocketAddr>,
 }
+
+/// The standalone addresses of each peer, separated by commas.
+pub(super) type FormerPeers = Arc<Mutex<BTreeMap<NodeId, String>>>;
 
 /// Accepts connections both from the host's router and on the part's standalone port.
 struct BothPorts {
@@ -48,7 +54,8 @@ impl ChannelNetwork {
             preamble,
             host: None,
             hold: None,
-            former_addresses: BTreeSet::new(),
+            former_peers: FormerPeers::default(),
+            is_main: false,
             former_port: None,
         }
     }
@@ -62,7 +69,7 @@ impl ChannelNetwork {
             return Err(io::Error::other(format!("this part is held: {reason}")));
         }
         let mut stream = tunnel::connect(&self.runtime, address).await?;
-        if self.former_addresses.contains(address) {
+        if self.is_main || self.is_former_address(address) {
             return Ok(stream);
         }
 
@@ -79,6 +86,11 @@ impl ChannelNetwork {
         stream.route_hash = self.preamble.hash();
         Ok(stream)
     }
+
+    fn is_former_address(&self, address: &str) -> bool {
+        let peers = self.former_peers.lock();
+        peers.values().flat_map(|list| list.split(',')).any(|former| former.trim() == address)
+    }
 }
 
 impl AnyNetwork for ChannelNetwork {
@@ -86,14 +98,15 @@ impl AnyNetwork for ChannelNetwork {
         self.dial(address).boxed()
     }
 
-    /// Registers with the router. Ignores the requested address, and returns the host's.
+    /// Registers with the router. Ignores the requested address, and returns that of the former
+    /// port, or else the host's.
     fn listen(&self, _: SocketAddr) -> io::Result<(Box<dyn AnyListener>, SocketAddr)> {
         let host = self.host.as_ref().ok_or(io::ErrorKind::Unsupported)?;
         let routed = host.router.listen(self.preamble.clone(), self.hold.clone());
         let address = host.address.unwrap_or(NO_ADDRESS);
         let Some(port) = self.former_port else { return Ok((Box::new(routed), address)) };
 
-        let (former, _) = host.runtime.listen(port).map_err(|error| {
+        let (former, address) = host.runtime.listen(port).map_err(|error| {
             io::Error::new(error.kind(), format!("the former port {port} of the part: {error}"))
         })?;
         Ok((Box::new(BothPorts { routed, former, hold: self.hold.clone() }), address))

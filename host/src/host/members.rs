@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -53,18 +54,33 @@ impl Shared {
         mut change: MemberChange,
         selection: &Selection,
     ) -> Result<String, String> {
+        self.open_changes.fetch_add(1, Ordering::Relaxed);
+        let _open = scopeguard::guard((), |()| {
+            self.open_changes.fetch_sub(1, Ordering::Relaxed);
+        });
+
         let mut statuses = self.statuses().await;
         if let Some(reason) = self.view().why_not_established() {
             return Err(reason);
         }
         selection.check(statuses.part_names())?;
+        if let MemberChange::Add { node, address } = &mut change {
+            *address = self.check_new_host(*node, address.trim()).await?;
+        }
+        if let Some(outcome) = self.delegate(&change, selection).await {
+            return outcome;
+        }
 
-        match &mut change {
+        // The parts need the address of a new host to add it, so the host comes first.
+        let has_main_part = self.context.config.main_part.is_some();
+        let mut _joining = None;
+        match &change {
             MemberChange::Add { node, address } => {
-                *address = self.check_new_host(*node, address.trim()).await?;
-
-                // Store the host first, because the parts need its address to add it.
-                self.store_change(&change).await?;
+                if has_main_part {
+                    _joining = Some(self.admit_joining(*node, address));
+                } else {
+                    self.store_change(&change).await?;
+                }
                 statuses = self.statuses().await;
             }
             MemberChange::Remove { node, is_forced } => {
@@ -75,9 +91,47 @@ impl Shared {
             }
         }
 
+        let report = self.change_parts(&change, selection, &statuses).await?;
+
+        // Remove the host from the catalog last, because the parts need to reach it until now.
+        if has_main_part {
+            self.follow_main_part().await;
+        } else if matches!(change, MemberChange::Remove { .. }) && selection.parts.is_empty() {
+            self.store_change(&change).await?;
+        }
+        Ok(report)
+    }
+
+    /// Leaves the whole change to a custom part, if one takes it.
+    async fn delegate(
+        &self,
+        change: &MemberChange,
+        selection: &Selection,
+    ) -> Option<Result<String, String>> {
+        for attached in self.attached() {
+            let Some(custom) = attached.operations.custom() else { continue };
+            let Some(changing) = custom.change(change) else { continue };
+
+            let name = attached.part.name();
+            if !selection.parts.is_empty() {
+                return Some(Err(format!("`{name}` changes all parts together: name no part")));
+            }
+            let line = format!("{name}: {}\n", outcome_of(change));
+            return Some(changing.await.map(|()| line));
+        }
+        None
+    }
+
+    /// Changes the selected parts concurrently, and returns a line for each.
+    async fn change_parts(
+        self: &Arc<Self>,
+        change: &MemberChange,
+        selection: &Selection,
+        statuses: &Statuses,
+    ) -> Result<String, String> {
         let mut names = statuses.part_names();
         names.retain(|name| selection.includes(name));
-        let changes = names.iter().map(|name| self.change_at_member(name, &change, &statuses));
+        let changes = names.iter().map(|name| self.change_at_member(name, change, statuses));
         let outcomes = join_all(changes).await;
 
         let mut report = String::new();
@@ -89,11 +143,6 @@ impl Shared {
         }
         if outcomes.iter().any(Result::is_err) {
             return Err(format!("fix the cause, and then retry:\n{report}"));
-        }
-
-        // Remove the host from the catalog last, because the parts need to reach it until now.
-        if matches!(change, MemberChange::Remove { .. }) && selection.parts.is_empty() {
-            self.store_change(&change).await?;
         }
         Ok(report)
     }
@@ -110,8 +159,8 @@ impl Shared {
 
         Ok(match attached.part.0.kind.members {
             Members::Managed => {
-                attached.operations.change(change).await?;
-                format!("{node} is {} member", if is_added { "a" } else { "not a" })
+                attached.operations.change(change.clone()).await?;
+                outcome_of(&change)
             }
             Members::Fixed => format!(
                 "unchanged, because its members are fixed as {}; a new machine takes the id of the \
@@ -184,8 +233,9 @@ impl Shared {
             return Err(format!("{node} is the last host"));
         }
 
-        let was_host =
-            hosts.contains(&node) || self.context.catalog.lock().hosts.contains_key(&node);
+        let was_host = hosts.contains(&node)
+            || self.context.config.peers.contains_key(&node)
+            || self.context.catalog.lock().hosts.contains_key(&node);
         let mut parts = statuses.0.values().flatten().flat_map(|host| &host.parts);
         if !was_host && !parts.any(|part| part.members.contains(&node)) {
             return Err(format!("{node} is not a host: the hosts are {}", list(&hosts)));
@@ -221,6 +271,13 @@ impl Shared {
         join_all(peers.map(|peer| self.call::<Statuses>(peer, &Request::Statuses, COPY_WITHIN)))
             .await;
         Ok(())
+    }
+}
+
+fn outcome_of(change: &MemberChange) -> String {
+    match change {
+        MemberChange::Add { node, .. } => format!("{node} is a member"),
+        MemberChange::Remove { node, .. } => format!("{node} is not a member"),
     }
 }
 

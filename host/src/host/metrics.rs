@@ -33,10 +33,13 @@ impl Shared {
 
         let mut parts = Exposition::default();
         for part in &status.parts {
-            parts.add(&part.name, &part_metrics(part));
+            parts.add(Some(&part.name), &part_metrics(part));
         }
         for (attached, text) in attached.iter().zip(texts) {
-            parts.add(attached.part.name(), &text.unwrap_or_default());
+            // These keep the series that they have without a host.
+            let is_unlabeled = attached.part.is_main() || attached.operations.custom().is_some();
+            let label = if is_unlabeled { None } else { Some(attached.part.name()) };
+            parts.add(label, &text.unwrap_or_default());
         }
         self.host_metrics(&status) + &parts.into_text()
     }
@@ -58,7 +61,7 @@ impl Shared {
 
 impl Exposition {
     /// Adds the metrics in `text`, and labels each sample with `part`. Part names need no escaping.
-    fn add(&mut self, part: &str, text: &str) {
+    fn add(&mut self, part: Option<&str>, text: &str) {
         // Group each sample under the preceding comment, because the samples of a histogram have
         // suffixes such as `_bucket`.
         let mut metric_name = "";
@@ -71,9 +74,10 @@ impl Exposition {
                 }
             } else if let Some(end) = line.find(['{', ' ']) {
                 let (name, rest) = line.split_at(end);
-                let sample = match rest.strip_prefix('{') {
-                    Some(labels) => format!("{name}{{part=\"{part}\",{labels}"),
-                    None => format!("{name}{{part=\"{part}\"}}{rest}"),
+                let sample = match (part, rest.strip_prefix('{')) {
+                    (Some(part), Some(labels)) => format!("{name}{{part=\"{part}\",{labels}"),
+                    (Some(part), None) => format!("{name}{{part=\"{part}\"}}{rest}"),
+                    (None, _) => line.to_owned(),
                 };
                 self.metric(metric_name).samples.push(sample);
             }

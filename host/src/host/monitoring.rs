@@ -1,5 +1,6 @@
 //! The metrics and the probes of a host, over HTTP.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::task::{self, Poll};
 
@@ -8,7 +9,7 @@ use hyper::{Request, Response};
 use tower_service::Service;
 
 use super::context::Context;
-use super::{Host, PartStatus, Shared};
+use super::{Host, Operable, PartStatus, Shared};
 use crate::StartError;
 use crate::http::{HttpPort, Page, Pages, respond};
 
@@ -17,10 +18,13 @@ use crate::http::{HttpPort, Page, Pages, respond};
 ///
 /// | path | answer |
 /// |---|---|
-/// | `/metrics` | [`Host::metrics`] |
+/// | `/metrics` | [`Host::metrics`], in OpenMetrics if the caller accepts that |
 /// | `/livez` | 503 if a part has failed or hangs, so that a restart may help |
 /// | `/readyz` | 503 unless all parts can serve requests |
 /// | `/livez/NAME`, `/readyz/NAME` | the same for one part, if the service can do without others |
+///
+/// A successful `/readyz` lists the warnings of the parts. A custom part can
+/// [decide the readiness](Operable::decides_readiness) alone.
 #[derive(Clone, Debug)]
 pub struct MonitoringService {
     host: Host,
@@ -51,10 +55,13 @@ impl<B> Service<Request<B>> for MonitoringService {
 }
 
 impl Pages for Shared {
-    fn page<'a>(&'a self, path: &'a str, _: bool) -> BoxFuture<'a, Page> {
+    fn page<'a>(&'a self, path: &'a str, accepts_open_metrics: bool) -> BoxFuture<'a, Page> {
         Box::pin(async move {
             let path = path.trim_matches('/');
             match path.split_once('/').map_or((path, None), |(page, part)| (page, Some(part))) {
+                ("metrics", None) if accepts_open_metrics => {
+                    Page::OpenMetrics(to_open_metrics(&self.metrics().await))
+                }
                 ("metrics", None) => Page::PrometheusText(self.metrics().await),
                 ("livez", part) => self.liveness(part).await,
                 ("readyz", part) => self.readiness(part).await,
@@ -82,11 +89,26 @@ impl Shared {
         if self.registry.lock().is_stopping {
             return Page::Failed("the host is stopping".to_owned());
         }
+        let attached = self.attached();
+        let deciding = attached
+            .iter()
+            .find(|entry| entry.operations.custom().is_some_and(Operable::decides_readiness));
+        let name = name.or_else(|| deciding.map(|entry| entry.part.name()));
+
         let parts = self.part_statuses(|part| name.is_none_or(|name| name == part)).await;
         if parts.is_empty() {
             return Page::Failed("no such part is open".to_owned());
         }
-        verdict(parts.iter().filter(|part| !part.is_ready).map(PartStatus::to_string))
+        let page = verdict(parts.iter().filter(|part| !part.is_ready).map(PartStatus::to_string));
+
+        let warnings: Vec<&str> =
+            parts.iter().flat_map(|part| &part.warnings).map(String::as_str).collect();
+        match page {
+            Page::Passed(_) if !warnings.is_empty() => {
+                Page::Passed(format!("ok, but {}", warnings.join("; ")))
+            }
+            page => page,
+        }
     }
 }
 
@@ -99,9 +121,44 @@ fn verdict(problems: impl Iterator<Item = String>) -> Page {
     }
 }
 
+/// Converts the text format of Prometheus. In OpenMetrics, the comments of a counter lack the
+/// suffix `_total`, and a line marks the end.
+fn to_open_metrics(text: &str) -> String {
+    let counters: BTreeSet<&str> = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix("_total counter"))
+        .collect();
+
+    let mut converted = String::with_capacity(text.len());
+    for line in text.lines() {
+        let commented = line.strip_prefix("# ").and_then(|comment| comment.split(' ').nth(1));
+        match commented.and_then(|name| Some((name, name.strip_suffix("_total")?))) {
+            Some((name, family)) if counters.contains(family) => {
+                converted += &line.replacen(name, family, 1);
+            }
+            _ => converted += line,
+        }
+        converted.push('\n');
+    }
+    converted + "# EOF\n"
+}
+
 /// Opens the monitoring port, if the settings name one.
 pub(super) async fn listen(context: &Context) -> Result<Option<HttpPort>, StartError> {
     let Some(address) = &context.config.http_address else { return Ok(None) };
     let port = HttpPort::open(&context.runtime, address).await;
     port.map(Some).map_err(|source| StartError::Listen { address: address.clone(), source })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_comments_of_counters_lose_their_suffix_in_open_metrics() {
+        let gauge = "# HELP b_total B.\n# TYPE b_total gauge\nb_total 2\n";
+        let text = format!("# HELP a_total a_total.\n# TYPE a_total counter\na_total 1\n{gauge}");
+        let expected = format!("# HELP a a_total.\n# TYPE a counter\na_total 1\n{gauge}# EOF\n");
+        assert_eq!(to_open_metrics(&text), expected);
+    }
 }

@@ -68,19 +68,24 @@ impl Host {
             let context = Arc::clone(&self.shared.context);
             let runtime = context.runtime.clone();
             let config = context.config.parts.get(name).cloned().unwrap_or_default();
+            let is_main = context.config.is_main_part(name);
+            if is_main && kind.members != Members::Managed {
+                return Err(refusal(name, NO_MAIN_PART));
+            }
             let mut former_port = None;
             if let Some(address) = config.former_port(self.node()) {
                 let failed = |source| StartError::Listen { address: address.to_owned(), source };
                 former_port = Some(runtime.resolve(address).await.map_err(failed)?);
             }
 
-            // A shared part with its own data can start at once. In all other cases, the checks
-            // below depend on what the peers know.
+            // A main part, and a shared part with its own data, can start at once. In all other
+            // cases, the checks below depend on what the peers know.
             let is_stored = self.shared.registry.lock().stored.contains(name);
             let was_restored = context.catalog.lock().restored.contains_key(name);
             let recovery = self.shared.recoveries.lock().take(name);
             let is_local = kind.members == Members::Local;
-            let needs_peers = !is_stored || is_local || was_restored || recovery.is_some();
+            let may_be_held = !is_stored && !is_main;
+            let needs_peers = may_be_held || is_local || was_restored || recovery.is_some();
             if needs_peers && kind.members != Members::Stateless {
                 self.shared.first_survey().await;
             }
@@ -215,7 +220,8 @@ impl Plan {
         // recovery counts as consent, because no peer could rebuild it.
         let is_local = self.kind.members == Members::Local;
         let has_consent = self.config.bootstrap || (is_local && self.recovery.is_some());
-        let may_bootstrap = is_member && has_consent;
+        let is_main = self.context.config.is_main_part(&self.name);
+        let skips_hold = is_main || (is_member && has_consent);
 
         // A restored part is held too. This host stays in the list until the peers confirm the
         // restore.
@@ -223,7 +229,7 @@ impl Plan {
             Stored::Active(_) => read_pending_members(&place).map_err(failed(&place))?,
             _ => Vec::new(),
         };
-        let is_held = (is_empty && !may_bootstrap) || pending_members.contains(&self.view.own.node);
+        let is_held = (is_empty && !skips_hold) || pending_members.contains(&self.view.own.node);
 
         // A host without data for this part cannot be its survivor.
         let recovery =
@@ -239,6 +245,8 @@ impl Plan {
             members,
             place,
             former_port,
+            former_peers: Arc::new(Mutex::new(self.config.former_peers.clone())),
+            may_bootstrap: !is_main || self.may_bootstrap_main_part(),
             hold: Arc::new(Hold::new(is_held)),
             recovery,
             must_match_backup,
@@ -247,10 +255,19 @@ impl Plan {
             recalled: self.view.recalled_claims(&key_of(&self.name, self.kind, self.view.own.node)),
             directory: Mutex::default(),
         }));
-        if is_empty {
+        if is_main {
+            // The part votes from its start on, so its files must never be marked as held.
+            DataDir::create(&part.0.place).map_err(failed(&part.0.place))?;
+        } else if is_empty {
             self.prepare_empty(&part, stored)?;
         }
         Ok(part)
+    }
+
+    /// After a restore or a recovery, one host has the data, and the empty ones must wait for it.
+    fn may_bootstrap_main_part(&self) -> bool {
+        let was_restored = self.view.own.catalog.restored.contains_key(&self.name);
+        self.context.config.bootstrap && !was_restored && self.recovery.is_none()
     }
 
     /// Creates the directory of a part that has no data, and marks it as held.
@@ -326,7 +343,11 @@ impl Plan {
 
     /// Returns the initial members of the part.
     fn members(&self, stored: &Stored) -> BTreeSet<NodeId> {
-        let Self { config, view, .. } = self;
+        let Self { context, config, view, .. } = self;
+        if context.config.is_main_part(&self.name) {
+            let all = || context.config.peers.keys().copied().collect();
+            return config.members.clone().unwrap_or_else(all);
+        }
         if let Stored::Active(file) = stored {
             return file.members.clone();
         }
@@ -346,6 +367,10 @@ impl Plan {
     /// Returns the nodes and addresses with which the handle is configured, including this node.
     fn peers(&self, members: &BTreeSet<NodeId>) -> BTreeMap<NodeId, String> {
         let Self { view, .. } = self;
+        if self.context.config.is_main_part(&self.name) {
+            return self.context.config.peers.clone();
+        }
+
         let mut nodes = match self.kind.members {
             Members::Fixed | Members::Local => members.clone(),
             // A bootstrap waits for every peer, so leave out the hosts that may never run this
@@ -375,5 +400,7 @@ pub(super) fn has_data(directory: &DataDir) -> std::io::Result<bool> {
 fn refusal(name: &str, reason: impl Into<String>) -> StartError {
     StartError::Part { name: name.to_owned(), reason: reason.into() }
 }
+
+const NO_MAIN_PART: &str = "a `main_part` needs Raft: name another part, or none";
 
 const STOPPED: &str = "its host has stopped: start a new one";

@@ -3,7 +3,7 @@
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use quorate_core::NodeId;
 
-use super::{Capture, PartStatus};
+use super::{Capture, Operable, PartStatus, Roster};
 
 /// A kind of handle.
 #[doc(hidden)]
@@ -34,12 +34,23 @@ pub enum Members {
 }
 
 /// A membership change that an operator has requested. Applying it must be idempotent.
-#[doc(hidden)]
 #[derive(Clone, Debug, Eq, PartialEq)]
-#[expect(clippy::exhaustive_enums, reason = "each family must handle a new case")]
+#[expect(clippy::exhaustive_enums, reason = "each part must handle a new case")]
 pub enum MemberChange {
-    Add { node: NodeId, address: String },
-    Remove { node: NodeId, is_forced: bool },
+    /// Adds a host that is running, or changes the address of a member.
+    Add {
+        /// Its id.
+        node: NodeId,
+        /// The address at which it has answered.
+        address: String,
+    },
+    /// Removes a host, which may be down.
+    Remove {
+        /// Its id.
+        node: NodeId,
+        /// Whether to continue although the running hosts that remain are no majority.
+        is_forced: bool,
+    },
 }
 
 impl MemberChange {
@@ -69,6 +80,16 @@ pub trait Operations: Send + Sync + 'static {
     /// for [`Members::Managed`].
     fn change(&self, _: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         ready(Ok(())).boxed()
+    }
+
+    /// Returns the cluster of a part with [`Members::Managed`], or `None` if the part has stopped.
+    fn roster(&self) -> BoxFuture<'_, Option<Roster>> {
+        ready(None).boxed()
+    }
+
+    /// Returns the application's code, if this is a `CustomPart`.
+    fn custom(&self) -> Option<&dyn Operable> {
+        None
     }
 
     /// Called when the result of `Part::hosts` may have changed.

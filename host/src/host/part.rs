@@ -15,7 +15,7 @@ use quorate_wal::data_dir::Place;
 
 use super::bootstrap::{Candidate, Hold};
 use super::context::{Context, Network};
-use super::dial::ChannelNetwork;
+use super::dial::{ChannelNetwork, FormerPeers};
 use super::part_file::PartFile;
 use super::preamble::{Channel, Preamble};
 use super::tunnel::check_address;
@@ -40,6 +40,9 @@ pub(super) struct PartState {
     pub(super) peers: BTreeMap<NodeId, String>,
     /// The port that the handle used when it ran standalone, while it migrates to a host.
     pub(super) former_port: Option<SocketAddr>,
+    pub(super) former_peers: FormerPeers,
+    /// False for a main part that must wait until it is added or rebuilt.
+    pub(super) may_bootstrap: bool,
     /// Blocks connections and requests until the host lets the part start.
     pub(super) hold: Arc<Hold>,
     pub(super) recovery: Option<Recovery>,
@@ -115,6 +118,12 @@ impl Part {
         &self.0.members
     }
 
+    /// Returns whether the initial members may form a new cluster, once the part is not held.
+    #[must_use]
+    pub fn may_bootstrap(&self) -> bool {
+        self.0.may_bootstrap
+    }
+
     /// Returns the peers with which to configure the handle, including this node. The address of a
     /// fixed member is empty if it is unknown.
     #[must_use]
@@ -153,10 +162,10 @@ impl Part {
     /// host's port.
     #[must_use]
     pub fn peer_runtime(&self) -> AnyRuntime {
-        let former = self.0.config.former_peers.values().flat_map(|list| list.split(','));
         let mut network = self.network(Channel::Peers);
         network.hold = Some(Arc::clone(&self.0.hold));
-        network.former_addresses = former.map(|address| address.trim().to_owned()).collect();
+        network.former_peers = Arc::clone(&self.0.former_peers);
+        network.is_main = self.is_main();
         network.former_port = self.0.former_port;
         self.0.runtime.with_network(network)
     }
@@ -209,6 +218,10 @@ impl Part {
         self.0.hold.wait(&self.0.runtime).await
     }
 
+    pub(super) fn is_main(&self) -> bool {
+        self.0.host.config.is_main_part(self.name())
+    }
+
     pub(super) fn release(&self) {
         self.0.hold.release();
         // Every attempt to connect has failed during the hold, so skip the accumulated backoff.
@@ -249,10 +262,15 @@ impl Part {
     }
 
     /// Returns all known addresses of `node`, as the comma-separated list that `Tcp` takes.
-    fn addresses_to_dial(&self, node: NodeId, fallback: &str) -> String {
+    fn addresses_to_dial(&self, node: NodeId, own: &str) -> String {
         let mut addresses = self.0.host.addresses_of(node);
-        addresses.extend(self.0.config.former_peers.get(&node).cloned());
-        if addresses.is_empty() { fallback.to_owned() } else { addresses.join(",") }
+        addresses.extend(self.0.former_peers.lock().get(&node).cloned());
+
+        // A main part learns of a new address before its host does.
+        if self.is_main() && !addresses.iter().any(|address| address == own) {
+            addresses.insert(0, own.to_owned());
+        }
+        if addresses.is_empty() { own.to_owned() } else { addresses.join(",") }
     }
 
     fn network(&self, channel: Channel) -> ChannelNetwork {

@@ -137,7 +137,7 @@ pub(super) const NAME_RULE: &str =
 const NAME_BYTES_MAX: usize = 32;
 
 /// A standalone node reads these bytes as an oversized frame length, and disconnects at once.
-const MAGIC: [u8; 4] = *b"QRTH";
+pub(super) const MAGIC: [u8; 4] = *b"QRTH";
 const VERSION: u8 = 1;
 
 const FNV_BASIS: u64 = 0xcbf2_9ce4_8422_2325;

@@ -74,6 +74,19 @@ impl Shared {
         written.await
     }
 
+    /// Takes the identity of the main part. It needs no write, so a full disk does not keep the
+    /// host from taking backups.
+    pub(super) async fn set_identity(&self, identity: Option<u64>) {
+        // A save that is under way would bring the previous identity back.
+        let Some(lock) = self.context.runtime.within(WRITE_WITHIN, self.write_lock.lock()).await
+        else {
+            return;
+        };
+        self.context.catalog.lock().identity = identity;
+        drop(lock);
+        self.surveyor.announce();
+    }
+
     /// Waits for the last write of a host that is stopping.
     pub(super) async fn finish_writes(&self) {
         self.context.runtime.within(WRITE_WITHIN, self.write_lock.lock()).await;
@@ -81,7 +94,7 @@ impl Shared {
 
     /// Runs `write` under `write_lock`, in a separate task and with a timeout. Canceling the caller
     /// therefore cannot interrupt a write, and a hung disk cannot block the status or a shutdown.
-    async fn write_exclusively(
+    pub(super) async fn write_exclusively(
         &self,
         write: impl Future<Output = io::Result<()>> + Send + 'static,
     ) -> io::Result<()> {
@@ -156,10 +169,7 @@ impl Shared {
         self.context.runtime.blocking(save).await??;
 
         if has_new_hosts {
-            for attached in self.attached() {
-                attached.part.refresh_addresses();
-                attached.operations.handle_new_hosts();
-            }
+            self.report_new_hosts();
         }
         if has_news {
             self.surveyor.announce();

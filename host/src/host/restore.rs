@@ -193,11 +193,11 @@ fn is_for_this_host(section: &Section, config: &HostConfig) -> bool {
 }
 
 /// Returns the members of a restored state: the previous members that are still hosts, or all hosts
-/// if there are none.
+/// if there are none. A main part always gets all hosts.
 fn new_members(section: &Section, config: &HostConfig) -> BTreeSet<NodeId> {
     let hosts: BTreeSet<NodeId> = config.peers.keys().copied().collect();
     let remaining = &section.members & &hosts;
-    if remaining.is_empty() { hosts } else { remaining }
+    if remaining.is_empty() || config.is_main_part(&section.file.name) { hosts } else { remaining }
 }
 
 /// Copies the data of a section into the directory of its part. Returns the first block after it.

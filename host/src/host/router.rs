@@ -3,6 +3,8 @@
 //! Each connection begins with a preamble that names a part (see `preamble.rs`). The router reads
 //! it, answers, and queues the stream for that part's listener. Callers are not authenticated yet
 //! at this point, so their number and their time are limited.
+//!
+//! On a host with a main part, connections without a preamble belong to the peers of that part.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,10 +21,12 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{self, OwnedPermit};
 
 use super::bootstrap::Hold;
-use super::preamble::{Answer, Preamble};
+use super::preamble::{Answer, Channel, MAGIC, Preamble};
 
 pub(super) struct Router {
     runtime: AnyRuntime,
+    /// The route of the connections without a preamble.
+    default_route: Option<Preamble>,
     state: Mutex<State>,
 }
 
@@ -47,8 +51,9 @@ type Incoming = (AnyStream, SocketAddr);
 pub(super) struct RouteListener(futures::lock::Mutex<mpsc::Receiver<Incoming>>);
 
 impl Router {
-    pub(super) fn new(runtime: AnyRuntime) -> Self {
-        Self { runtime, state: Mutex::default() }
+    pub(super) fn new(runtime: AnyRuntime, main_part: Option<String>) -> Self {
+        let default_route = main_part.map(|part| Preamble { channel: Channel::Peers, part });
+        Self { runtime, default_route, state: Mutex::default() }
     }
 
     /// Registers a route, replacing any from an earlier run of the part. The route refuses
@@ -123,6 +128,16 @@ impl Router {
         from: SocketAddr,
         is_answered: &mut bool,
     ) -> Option<Answer> {
+        if let Some(route) = &self.default_route
+            && stream.peek().await.ok()? != MAGIC
+        {
+            // This caller expects no answer, and dials again if the part does not run yet.
+            stream.is_on_shared_port = true;
+            self.reserve(route).ok()?.send((stream, from));
+            *is_answered = true;
+            return Some(Answer::Accepted);
+        }
+
         let preamble = Preamble::read(&mut stream).await;
         stream.route_hash = preamble.as_ref().map_or(0, Preamble::hash);
         let slot = preamble.ok_or(Answer::Unreadable).and_then(|preamble| self.reserve(&preamble));

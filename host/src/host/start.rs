@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -44,7 +45,12 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
         let task_context = Arc::clone(&context);
         let root = runtime.blocking(move || open_root(&task_context)).await;
         let (root, recoveries) = root.map_err(StartError::Thread)??;
-        let HostDirectory { lock, catalog, stored_parts, .. } = root;
+        let HostDirectory { lock, mut catalog, stored_parts, .. } = root;
+        let has_main_part = context.config.main_part.is_some();
+        if has_main_part {
+            // A restore or a recovery may have given the part another identity since the last run.
+            catalog.identity = None;
+        }
         *context.catalog.lock() = catalog;
 
         let surveyor = Surveyor::default();
@@ -55,11 +61,13 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
             admin: Mutex::default(),
             sessions: Sessions::default(),
             recoveries: Mutex::new(recoveries),
+            open_changes: AtomicUsize::new(0),
             write_lock: Arc::default(),
         });
 
         services.push(admin::serve(&shared).boxed());
         services.push(Arc::clone(&shared).keep_surveying().boxed());
+        services.push(Arc::clone(&shared).keep_following_main_part().boxed());
         #[cfg(feature = "http")]
         if let Some(port) = http_port {
             services.push(port.serve(shared.clone()));
@@ -80,7 +88,7 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
         }
 
         // A host with an empty directory first tries to copy the catalog from its peers.
-        if host.shared.context.catalog.lock().identity.is_none() {
+        if !has_main_part && host.shared.context.catalog.lock().identity.is_none() {
             host.shared.first_survey().await;
         }
         Ok(host)
@@ -107,7 +115,7 @@ async fn open_network(builder: HostBuilder) -> Result<(Arc<Context>, Services), 
         config.check_addresses()?;
         listen_at = config.listen_address();
     }
-    let router = Arc::new(Router::new(runtime.clone()));
+    let router = Arc::new(Router::new(runtime.clone(), config.main_part.clone()));
     let mut address = None;
     if let Some(listen_at) = listen_at {
         let (listener, local) = listen(listen_at, &config, &runtime, &security).await?;
@@ -138,6 +146,7 @@ async fn open_network(builder: HostBuilder) -> Result<(Arc<Context>, Services), 
         security,
         router,
         catalog: Mutex::default(),
+        main_part_hosts: Mutex::default(),
         warnings: Mutex::default(),
     });
     services.extend(disk_upkeep.map(|keep_up| keep_up(Arc::clone(&context))));
@@ -222,10 +231,22 @@ async fn run(shared: Arc<Shared>, services: Services, mut stop: UnboundedReceive
         let parts = shared.attached();
         let stops = join_all(parts.iter().map(|entry| entry.operations.stop()));
         shared.context.runtime.within(STOP_WITHIN, stops).await;
+        answer_open_changes(&shared).await;
         shared.finish_writes().await;
         shared.surveyor.clear();
     };
     select(pin!(stop_parts), services.collect::<()>()).await;
+}
+
+/// Lets the operator get an answer from a host that stops because it has just been removed.
+async fn answer_open_changes(shared: &Shared) {
+    if shared.open_changes.load(Ordering::Relaxed) == 0 {
+        return;
+    }
+    let admin = shared.admin.lock().take();
+    if let Some(admin) = admin {
+        admin.close(ANSWER_WITHIN).await;
+    }
 }
 
 /// Waits for the hosts of this process that were dropped, but are still shutting down. `Drop`
@@ -251,6 +272,9 @@ static STARTED: Mutex<Vec<StartedHost>> = Mutex::new(Vec::new());
 
 /// How long the parts get to stop. It matches the default grace period of Kubernetes.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
+
+/// Enough for the last steps of a removal, which may include an election.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// How long to wait for dropped hosts: enough for a leadership transfer and a few syncs.
 const DROP_WITHIN: Duration = Duration::from_secs(10);

@@ -79,7 +79,6 @@ impl PartStatus {
     }
 
     /// Marks the part as not ready. If it already has a reason, that one is kept.
-    #[doc(hidden)]
     pub fn set_unready(&mut self, reason: impl Into<String>) {
         self.is_ready = false;
         self.reason.get_or_insert_with(|| reason.into());

@@ -154,7 +154,8 @@ impl Shared {
                 answers.insert(answer.node, answer);
             }
         }
-        View { own, hosts: self.context.hosts(), answers }
+        let has_main_part = self.context.config.main_part.is_some();
+        View { own, hosts: self.context.hosts(), has_main_part, answers }
     }
 
     /// Asks one peer. Returns whether the outcome differs from the last one.
@@ -249,12 +250,15 @@ impl Shared {
         hosts
     }
 
-    /// Returns the attached parts, except for held and stateless ones.
+    /// Returns the attached parts that belong to a cluster, and have a directory.
     pub(super) fn active_parts(&self) -> Vec<Part> {
-        let parts = self.attached().into_iter().map(|attached| attached.part);
+        let has_identity = self.context.catalog.lock().identity.is_some();
+        let mut parts: Vec<Part> = self.attached().into_iter().map(|it| it.part).collect();
+        parts.retain(|part| !part.0.hold.is_held() && part.0.kind.members != Members::Stateless);
+
+        // An empty main part is not held, but waits for a cluster all the same.
+        parts.retain(|part| has_identity || !part.is_main());
         parts
-            .filter(|part| !part.0.hold.is_held() && part.0.kind.members != Members::Stateless)
-            .collect()
     }
 }
 

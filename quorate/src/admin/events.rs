@@ -56,9 +56,17 @@ pub(crate) async fn report_changes(node: &impl Backend) {
     let http = http_address.map(display);
     let last_index = raft.last_index.0;
     info!(target: TARGET, node = id, last_index, torn_bytes, clients, http, "node started");
+
     let mut known = BTreeSet::new();
+    let mut earlier_peer_problems = BTreeSet::new();
     loop {
-        let present = problems_of(&status);
+        // Every start and bootstrap has brief problems with peers, so these must be seen twice.
+        let peer_problems: BTreeSet<String> =
+            status.peer_problems.iter().map(ToString::to_string).collect();
+        let mut present = own_problems_of(&status);
+        present.extend(peer_problems.intersection(&earlier_peer_problems).cloned());
+        earlier_peer_problems = peer_problems;
+
         for problem in present.difference(&known) {
             warn!(target: TARGET, node = id, problem, "problem found");
         }
@@ -72,7 +80,7 @@ pub(crate) async fn report_changes(node: &impl Backend) {
     }
 }
 
-fn problems_of(status: &Status) -> BTreeSet<String> {
+fn own_problems_of(status: &Status) -> BTreeSet<String> {
     let flags = [
         (status.is_disk_full, "the disk is full"),
         (status.raft.is_log_lost, "this node has lost its log, and votes once it has caught up"),
@@ -80,7 +88,6 @@ fn problems_of(status: &Status) -> BTreeSet<String> {
     ];
     let mut problems: BTreeSet<String> =
         flags.iter().filter(|(is_set, _)| *is_set).map(|(_, text)| (*text).to_owned()).collect();
-    problems.extend(status.peer_problems.iter().map(ToString::to_string));
     problems.extend(status.warnings.iter().cloned());
     problems.extend(status.snapshot_error.iter().map(|why| format!("snapshots fail: {why}")));
     problems

@@ -17,7 +17,7 @@ impl Config {
         let mut given = Self::new(part.node(), part.place().path(), part.peers().clone());
         given.trusts_network = part.trusts_network();
         given.founders = part.members().clone();
-        if !given.founders.contains(&given.node) {
+        if !part.may_bootstrap() || !given.founders.contains(&given.node) {
             given.founders.clear();
         }
 

@@ -1,6 +1,7 @@
 //! Runs each kind of node as a part of a host.
 
 use std::error::Error;
+use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream;
 use quorate_host::internal::{
-    Capture, Kind, MemberChange, Members, Opening, Operations, Part, Recovery,
+    Capture, Kind, MemberChange, Members, Opening, Operations, Part, Recovery, Roster,
 };
 use quorate_host::{Host, PartStatus};
 
@@ -18,7 +19,10 @@ use super::{blocking, directory};
 use crate::node::Ending;
 use crate::protocol::calls::{Call, Operation};
 use crate::protocol::entry::Member;
-use crate::{ClientError, Config, Reason, ShardCounts, StartError, Status, StopError};
+use crate::{
+    BackupError, BackupInfo, ClientError, Config, Reason, ShardCounts, StartError, Status,
+    StopError,
+};
 
 /// A running node, as its host owns it.
 pub(crate) struct NodeOperations<B> {
@@ -32,6 +36,9 @@ pub(crate) struct NodeOperations<B> {
 /// The last requests of a handle, before the host stops its node.
 pub type BeforeStop = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
+/// Makes a cluster of one from a backup, as `crate::restore` does.
+pub type Restore = fn(&Config, &mut dyn Read) -> Result<BackupInfo, BackupError>;
+
 /// Does all that precedes the start of the server of a part, and returns its configuration. The
 /// offline functions accept that configuration too.
 #[doc(hidden)]
@@ -41,6 +48,18 @@ pub async fn open_part(
     kind: &'static str,
     tune: impl FnOnce(&mut Config),
 ) -> Result<(Opening, Config), StartError> {
+    open_part_with(host, name, kind, tune, |config, backup| crate::restore(config, backup)).await
+}
+
+/// Like `open_part`, with another function for a backup that the host has left.
+#[doc(hidden)]
+pub async fn open_part_with(
+    host: &Host,
+    name: &str,
+    kind: &'static str,
+    tune: impl FnOnce(&mut Config),
+    restore: Restore,
+) -> Result<(Opening, Config), StartError> {
     let kind = Kind { name: kind, members: Members::Managed };
     let opening = host.open_part(name, kind).await.map_err(StartError::Host)?;
     let config = Config::of_part(opening.part(), tune)?;
@@ -48,7 +67,7 @@ pub async fn open_part(
     let part = opening.part().clone();
     let own_config = config.clone();
     let repair = move || {
-        finish_restore(&part, &own_config)?;
+        finish_restore(&part, &own_config, restore)?;
         if part.recovery() == Some(Recovery::Survivor) {
             crate::recover_alone(&own_config)?;
         }
@@ -68,10 +87,9 @@ pub async fn open_part(
 }
 
 /// Makes a cluster of one from the backup that a restore of the host has left, if any. Blocks.
-fn finish_restore(part: &Part, config: &Config) -> Result<(), StartError> {
-    let imported = part.import_state(|backup| {
-        crate::restore(config, backup).map(drop).map_err(std::io::Error::other)
-    });
+fn finish_restore(part: &Part, config: &Config, restore: Restore) -> Result<(), StartError> {
+    let imported = part
+        .import_state(|backup| restore(config, backup).map(drop).map_err(std::io::Error::other));
     imported.map_err(|source| StartError::Folder { path: config.data.clone(), source })
 }
 
@@ -156,6 +174,18 @@ impl<B: Backend> Operations for NodeOperations<B> {
             }
         };
         changing.map(|result| result.map_err(|error| error.to_string())).boxed()
+    }
+
+    fn roster(&self) -> BoxFuture<'_, Option<Roster>> {
+        Box::pin(async {
+            let Status { identity, membership, addresses, .. } =
+                self.backend.status().await.ok()?;
+            let with_address = |node| (node, addresses.get(&node).cloned().unwrap_or_default());
+            Some(Roster {
+                identity: identity.map(|identity| identity.0),
+                members: membership.nodes().map(with_address).collect(),
+            })
+        })
     }
 
     fn capture(&self) -> BoxFuture<'_, Result<Capture, String>> {

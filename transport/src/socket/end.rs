@@ -94,7 +94,10 @@ impl End {
     /// Emits the event for the end of a connection to `peer`. `side` names the owner.
     pub(crate) fn report(&self, side: &'static str, peer: &dyn Display) {
         #[cfg(feature = "tracing")]
-        if self.is_refusal() {
+        if matches!(self, Self::Hello(HelloError::Epoch { .. })) {
+            // Two nodes have dialed each other at once.
+            tracing::debug!(side, %peer, reason = %self, "connection ended");
+        } else if self.is_refusal() {
             tracing::warn!(side, %peer, reason = %self, "connection refused");
         } else if matches!(self, Self::Frame(_) | Self::Address(_)) {
             tracing::warn!(side, %peer, reason = %self, "connection ended");

@@ -13,7 +13,7 @@ use quorate_core::Disk as _;
 
 use super::history_file::HISTORY;
 use super::reserve::RESERVE;
-use super::{DataDir, PART};
+use super::{DataDir, HOST_DIRECTORY, PART};
 use crate::format::name::Name;
 use crate::recovery::LOCK;
 use crate::sync_mark::{DOUBT, MARK};
@@ -27,7 +27,8 @@ impl DataDir {
         let unfinished = root.join(UNFINISHED).create()?;
 
         for name in root.entries()? {
-            let stays = [LOCK, RESERVE, PART].contains(&&*name) || name.starts_with(PREFIX);
+            let stays =
+                [LOCK, RESERVE, PART, HOST_DIRECTORY].contains(&&*name) || name.starts_with(PREFIX);
             if !stays && (belongs_to_log(&name) || is_data(&name)) {
                 root.move_entry(&name, &unfinished.place(), &name)?;
             }

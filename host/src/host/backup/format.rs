@@ -220,7 +220,10 @@ impl Wire for Form {
 }
 
 /// Reads a backup to its end, and checks that it is complete and intact.
-#[doc(hidden)]
+///
+/// # Errors
+///
+/// [`AdminError`] if it is cut or corrupt, is no backup of hosts, or cannot be read.
 pub fn verify_backup(source: impl Read) -> Result<BackupInfo, AdminError> {
     Ok(BlockReader::open(source)?.into_outline()?.info)
 }

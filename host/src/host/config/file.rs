@@ -58,6 +58,7 @@ impl HostConfig {
         file.set("bootstrap", &mut config.bootstrap, Value::flag)?;
         file.set("trusts_network", &mut config.trusts_network, Value::flag)?;
         config.http_address = file.take("http_address", Value::text)?;
+        config.main_part = file.take("main_part", Value::text)?;
         for (name, table) in file.take_parts() {
             config.parts.insert(name, PartConfig::read(table)?);
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufReader, Read};
 use std::time::Duration;
 
+use futures::future::{FutureExt as _, select};
 use quorate_core::{Disk as _, File as _, NodeId};
 use quorate_wal::DirectoryFile;
 use quorate_wal::data_dir::{DataDir, Place};
@@ -128,6 +129,8 @@ impl Attached {
             // A host that the operator has removed meanwhile is skipped.
             if let Some(address) = part.hosts().remove(&node) {
                 let adding = self.operations.change(MemberChange::Add { node, address });
+                let adding = select(adding, part.wait_until_not_pending(node).map(Ok).boxed());
+                let adding = adding.map(|first| first.factor_first().0);
                 if part.runtime().within(ADD_WITHIN, adding).await != Some(Ok(())) {
                     // Move this host to the back of the queue, so that it does not block the
                     // others.
@@ -151,6 +154,13 @@ impl Attached {
 }
 
 impl Part {
+    /// A main part drops `node` from the pending members before that node has caught up.
+    async fn wait_until_not_pending(&self, node: NodeId) {
+        while self.0.pending_members.lock().contains(&node) {
+            self.runtime().sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Durably removes `node` from the pending members. Removing this node confirms the restore.
     pub(crate) async fn remove_pending_member(&self, node: NodeId) -> io::Result<()> {
         let mut members: BTreeSet<NodeId> = self.0.pending_members.lock().iter().copied().collect();
@@ -192,5 +202,7 @@ impl Read for FileReader {
 
 /// How long to wait for one member. The change continues after this, and is awaited again later.
 const ADD_WITHIN: Duration = Duration::from_secs(60);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
