@@ -45,7 +45,7 @@ fuzz_target!(|input: &[u8]| {
     unpack::<call::Card>(input);
     unpack::<call::Envelope>(input);
     unpack::<call::Outcome>(input);
-    unpack::<call::Contact>(input);
+    unpack::<call::Heartbeat>(input);
     unpack::<call::Founder>(input);
     unpack::<metadata::Removal>(input);
     drop(released::convert_schema(std::slice::from_ref(&bytes)));

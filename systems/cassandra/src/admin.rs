@@ -1,27 +1,40 @@
-//! The requests of the tools and of a joining node, on the port for clients.
+//! The requests of the tools and of a joining node.
+//!
+//! A caller without a certificate uses the port for clients:
 //!
 //! ```text
 //! request    0xAD | packed `Request` | end of the stream
 //! response   packed `Result<Overview>` | end of the stream
 //! ```
+//!
+//! A caller with a certificate asks that port only for the address of the peer port, and sends its
+//! request there as a [`Message`]. A forged address is harmless, because TLS verifies the node.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate::quorate_host::CustomPart;
+use quorate::{TlsConfig, TlsStage};
 use quorate_core::NodeId;
+use quorate_systems::Failure;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::error::Result;
+use crate::directory::ROWS;
+use crate::error::{Result, invalid};
+use crate::message::{Message, tune_calls};
 use crate::metadata::{Applicant, Metadata, Removal};
 use crate::packed::{pack, unpack};
 
-#[derive(Deserialize, Serialize)]
+/// Sends requests, with a certificate if it has one.
+pub(crate) struct Caller(Option<TlsConfig>);
+
+#[derive(Clone, Deserialize, Serialize)]
 pub(crate) enum Request {
     Status,
     /// Checks that a node may join, and changes nothing.
@@ -32,6 +45,8 @@ pub(crate) enum Request {
     Decommission(NodeId),
     Remove(Removal),
     Cancel,
+    /// Returns the node's own entry in `--peers`, in place of an [`Overview`].
+    Locate,
 }
 
 /// The cluster after a request, as one node sees it.
@@ -43,8 +58,52 @@ pub(crate) struct Overview {
     pub(crate) remarks: Vec<String>,
 }
 
-/// The outer error says why `host` gave no answer.
-pub(crate) async fn ask(host: &str, request: &Request) -> Result<Result<Overview>, String> {
+impl Caller {
+    pub(crate) fn new(tls: Option<&TlsConfig>) -> Result<Self, Failure> {
+        // In the first stage of a rollout, the other nodes may have no certificates yet.
+        let tls = tls.filter(|tls| tls.stage != TlsStage::Accept);
+
+        // A client connects only for a call, so this just checks the files.
+        CustomPart::remote(ROWS, "", tls, tune_calls)?;
+        Ok(Self(tls.cloned()))
+    }
+
+    /// `host` is an address for clients. The outer error says why it gave no answer.
+    pub(crate) async fn ask(
+        &self,
+        host: &str,
+        request: &Request,
+    ) -> Result<Result<Overview>, String> {
+        let Some(tls) = &self.0 else { return ask_client_port(host, request).await };
+        match ask_client_port::<String>(host, &Request::Locate).await? {
+            Ok(address) => ask_peer_port(&address, tls, request).await,
+            Err(error) => Ok(Err(error)),
+        }
+    }
+}
+
+async fn ask_peer_port(
+    address: &str,
+    tls: &TlsConfig,
+    request: &Request,
+) -> Result<Result<Overview>, String> {
+    let client = CustomPart::remote(ROWS, address, Some(tls), tune_calls);
+    let client = client.map_err(|error| error.to_string())?;
+
+    let message = pack(&Message::Tool(Box::new(request.clone())));
+    let response = client.call(message, ANSWERING_MAX).await.map_err(|error| {
+        format!("no answer from the peer port {address} ({error}): check --tls-dir")
+    })?;
+    if response.status == CustomPart::FORBIDDEN {
+        return Ok(Err(invalid(String::from_utf8_lossy(&response.body))));
+    }
+    unpack(&response.body).ok_or_else(|| format!("{address} has another version"))
+}
+
+async fn ask_client_port<T: DeserializeOwned>(
+    host: &str,
+    request: &Request,
+) -> Result<Result<T>, String> {
     let exchange = async {
         let mut stream = timeout(CONNECTING_MAX, TcpStream::connect(host)).await??;
         stream.write_u8(MAGIC).await?;

@@ -1,8 +1,10 @@
 //! The command line.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand, value_parser};
+use quorate::TlsConfig;
 use quorate_core::NodeId;
 use quorate_systems::parse_id;
 
@@ -55,6 +57,12 @@ pub(crate) struct Host {
     /// The --listen address of any node.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9042")]
     pub(crate) host: String,
+    /// The files of `quorate certs`, with admin.pem. With TLS, a change of the ring needs them.
+    #[arg(long, value_name = "DIR", requires = "tls_domain")]
+    tls_dir: Option<PathBuf>,
+    /// The --domain that `quorate certs` was given.
+    #[arg(long, value_name = "NAME", requires = "tls_dir")]
+    tls_domain: Option<String>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -72,9 +80,8 @@ pub(crate) struct Options {
     /// Replaces a node although it has the last copy of some rows.
     #[arg(long, requires = "replace")]
     pub(crate) accept_data_loss: bool,
-    /// The port for the rows that nodes exchange, at this node's host in --peers. Default: a free
-    /// one.
-    #[arg(long, value_name = "PORT", requires = "id")]
+    /// Has no effect: nodes exchange their rows on the port in --peers.
+    #[arg(long, value_name = "PORT", requires = "id", hide = true)]
     pub(crate) forward_port: Option<u16>,
     /// The time in which the replicas of a partition must answer. Raise it at all nodes for slow
     /// links or disks.
@@ -100,6 +107,27 @@ pub(crate) struct Options {
     /// For tests: files in the directory of a node break its links and its disk.
     #[arg(long, hide = true)]
     pub(crate) faults: bool,
+}
+
+impl Tool {
+    pub(crate) const fn at(&self) -> &Host {
+        match self {
+            Self::Status(at)
+            | Self::Cancel(at)
+            | Self::Decommission { at, .. }
+            | Self::Removenode { at, .. } => at,
+        }
+    }
+}
+
+impl Host {
+    /// Returns the certificate of the administrator.
+    pub(crate) fn tls(&self) -> Option<TlsConfig> {
+        let directory = self.tls_dir.as_ref()?;
+        let [authority, certificate, key] =
+            ["ca.pem", "admin.pem", "admin.key"].map(|name| directory.join(name));
+        Some(TlsConfig::new(self.tls_domain.as_ref()?, authority, certificate, key))
+    }
 }
 
 fn parse_millis(text: &str) -> Result<Duration, &'static str> {

@@ -15,6 +15,8 @@ use crate::uuid::Uuid;
 #[derive(Deserialize, Serialize)]
 pub(crate) struct Envelope {
     pub(crate) from: NodeId,
+    /// The run of the callee, if the caller knows it. Another run answers only heartbeats.
+    pub(crate) run: Option<u64>,
     pub(crate) call: Call,
 }
 
@@ -23,7 +25,7 @@ pub(crate) enum Call {
     /// Returns an [`Answer`].
     Store(Operation),
     /// Returns the [`Card`] of the callee.
-    Heartbeat(Box<Card>),
+    Heartbeat(Box<Heartbeat>),
     /// Returns the [`Metadata`] of the callee.
     Fetch,
     /// Passes on a version that Raft has committed, and returns the [`Card`] of the callee.
@@ -34,17 +36,21 @@ pub(crate) enum Call {
     Join(Box<Applicant>),
 }
 
-/// The entry of a node in gossip.
-#[derive(Clone, Copy, Deserialize, PartialEq, Serialize)]
-pub(crate) struct Contact {
-    pub(crate) forward_port: u16,
-    /// Random for each run, so that no call reaches a later user of that port.
-    pub(crate) run: u64,
+/// Introduces the caller, which the callee may not know yet.
+#[derive(Clone, Deserialize, Serialize)]
+pub(crate) struct Heartbeat {
+    /// The address may have passed to another node, or to another cluster.
+    pub(crate) to: NodeId,
+    pub(crate) cluster: Uuid,
+    /// The caller's own entry in `--peers`.
+    pub(crate) address: String,
+    pub(crate) card: Card,
 }
 
 /// The state of a node, which each of its heartbeats carries.
 #[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Card {
+    /// Random for each start of the node.
     pub(crate) run: u64,
     /// Rises with each change, because heartbeats may overtake each other.
     pub(crate) sequence: u64,

@@ -1,16 +1,17 @@
 //! The Raft node that orders the versions of the metadata.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use quorate::{Config, NodeId, StateMachine, Status, StopError};
+use quorate::{Config, Host, NodeId, StateMachine, Status, StopError};
 use quorate_partitioning::CassandraMurmur3;
 use quorate_replication::quorate_wal::data_dir::DataDir;
-use quorate_systems::{Failure, check_recovery, report, say, with_causes};
+use quorate_systems::{Failure, check_recovery, say, with_causes};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+use tracing::warn;
 
 use crate::arguments::Options;
 use crate::directory::CATALOG;
@@ -18,6 +19,7 @@ use crate::metadata::{Metadata, Phase};
 
 pub(crate) struct Consensus {
     pub(crate) config: Config,
+    host: Host,
     raft: RwLock<quorate::Node<Register>>,
     /// Slightly outdated, so that no request waits for it.
     status: RwLock<Option<Status>>,
@@ -33,9 +35,10 @@ pub(crate) struct Register {
 }
 
 impl Consensus {
-    pub(crate) async fn start(config: Config) -> Result<Self, Failure> {
-        let raft = RwLock::new(quorate::Node::start(config.clone()).await?);
-        Ok(Self { config, raft, status: RwLock::default() })
+    /// `host` must have been started with the same `config`.
+    pub(crate) async fn start(host: &Host, config: Config) -> Result<Self, Failure> {
+        let raft = RwLock::new(open(host, &config).await?);
+        Ok(Self { config, host: host.clone(), raft, status: RwLock::default() })
     }
 
     pub(crate) fn raft(&self) -> quorate::Node<Register> {
@@ -45,6 +48,14 @@ impl Consensus {
     /// The set is empty until this node has a log.
     pub(crate) fn voters(&self) -> BTreeSet<NodeId> {
         self.status.read().as_ref().map(|it| it.membership.voters.clone()).unwrap_or_default()
+    }
+
+    /// Returns the addresses of the members of Raft.
+    pub(crate) fn addresses(&self) -> BTreeMap<NodeId, String> {
+        let status = self.status.read();
+        let Some(status) = status.as_ref() else { return BTreeMap::new() };
+        let with_address = |id| Some((id, status.addresses.get(&id)?.clone()));
+        status.membership.nodes().filter_map(with_address).collect()
     }
 
     /// Returns the problems of the directory, and without a leader those of the peers.
@@ -85,8 +96,8 @@ impl Consensus {
                 Err(error) => return Err(format!("{path}: {}", with_causes(&error)).into()),
             }
 
-            report(format_args!("{path} is outdated, so the other nodes rebuild it"));
-            let raft = quorate::Node::start(self.config.clone()).await?;
+            warn!("{path} is outdated, so the other nodes rebuild it");
+            let raft = open(&self.host, &self.config).await?;
             *self.raft.write() = raft;
         }
     }
@@ -111,11 +122,21 @@ impl StateMachine for Register {
     }
 }
 
+/// Opens the main part, with the settings of [`raft_config`] that the host does not pass on.
+async fn open(host: &Host, settings: &Config) -> Result<quorate::Node<Register>, Failure> {
+    let tune = |config: &mut Config| {
+        config.cluster = settings.cluster;
+        config.max_command_bytes = settings.max_command_bytes;
+        config.election_timeout = settings.election_timeout.clone();
+        config.request_timeout = settings.request_timeout;
+    };
+    Ok(quorate::Node::on_with(host, CATALOG, tune).await?)
+}
+
 /// Turns the configuration of a site into that of its Raft node.
 pub(crate) fn raft_config(site: &Config, options: &Options, known: Option<&Metadata>) -> Config {
     let mut config = site.clone();
     config.data.push(CATALOG);
-    config.http_address = None;
     config.cluster = Some(CassandraMurmur3::token(options.cluster_name.as_bytes()).cast_unsigned());
     config.max_command_bytes = COMMAND_BYTES_MAX;
 

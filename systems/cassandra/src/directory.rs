@@ -3,6 +3,7 @@
 //! | path | content |
 //! |---|---|
 //! | `CLUSTER` | the founders and the name; after a migration, a second line that 0.1.1 refuses |
+//! | `_host/` | the files of the host |
 //! | `catalog/` | the log of Raft |
 //! | `rows/` | the log of the store |
 //! | `rows/METADATA` | format (1), digest (16), and the packed metadata |
@@ -17,7 +18,8 @@ use std::{fs, io};
 
 use quorate_core::NodeId;
 use quorate_replication::quorate_wal::data_dir::DataDir;
-use quorate_systems::{Failure, read_or_create, report};
+use quorate_systems::{Failure, read_or_create};
+use tracing::warn;
 
 use crate::metadata::Metadata;
 use crate::packed::{pack, unpack};
@@ -49,7 +51,7 @@ impl Identity {
         replace(data, CLUSTER, format!("{self}\nin a newer format than that of 0.1.1\n").as_bytes())
     }
 
-    /// Returns the key of gossip. It differs from that of 0.1.1, which has another protocol.
+    /// Returns the digest by which heartbeats and stores recognize their cluster.
     pub(crate) fn key(&self) -> Uuid {
         Uuid::digest(format!("the ring of {self}").as_bytes())
     }
@@ -79,7 +81,7 @@ pub(crate) fn load_metadata(data: &Path) -> Result<Option<Arc<Metadata>>, Failur
 
     let checked = bytes.get(1..).and_then(<[u8]>::split_first_chunk);
     let Some((_, packed)) = checked.filter(|(digest, it)| Uuid::digest(it).0 == **digest) else {
-        report(format_args!("{} is corrupt, so the node fetches it again", path.display()));
+        warn!("{} is corrupt, so the node fetches it again", path.display());
         return Ok(None);
     };
     match unpack(packed) {

@@ -21,8 +21,6 @@ use quorate_transport::tcp::Tcp;
 use tokio::time::{Instant, sleep};
 
 use crate::node::Node;
-use crate::packed::pack;
-use crate::uuid::Uuid;
 
 /// The connections of the store.
 #[derive(Clone)]
@@ -83,10 +81,6 @@ pub(crate) async fn follow_files(node: Arc<Node>, directory: PathBuf) -> Result<
         let side = read("SIDE").split(',').filter_map(id).collect();
         let faults = Faults { side, bytes_per_second: read("SLOW").trim().parse().ok() };
         if faults != *node.links.faults.read() {
-            // Gossip owns its socket. A key for each side makes it drop the other datagrams.
-            let key = u128::from_be_bytes(Uuid::digest(&pack(&faults.side)).0);
-            let keys = if faults.side.is_empty() { "plain".into() } else { format!("{key:064x}") };
-            node.gossip.set_keyring(keys.parse()?)?;
             *node.links.faults.write() = faults;
             node.report("faults have changed");
         }

@@ -27,8 +27,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use quorate::quorate_host::CustomPart;
 use quorate_core::NodeId;
-use quorate_membership::Cluster;
 use quorate_systems::Buffers;
 use quorate_transport::rpc::{Cause, RequestError};
 use serde::de::DeserializeOwned;
@@ -43,12 +43,12 @@ use crate::call::{Call, Card, Envelope, Founder, Miss, Outcome};
 use crate::consensus::Consensus;
 use crate::directory::Identity;
 use crate::faults::Links;
-use crate::forward_port::Service;
-use crate::http::Counters;
+use crate::message::Message;
 use crate::metadata::{Applicant, Version};
 use crate::packed::{pack, unpack};
 use crate::protocol::Event;
 use crate::replica::Replica;
+use crate::rows_part::Counters;
 use crate::session::Prepared;
 
 pub(crate) use routing::Route;
@@ -61,7 +61,6 @@ pub(crate) struct Node {
     pub(crate) options: Options,
     pub(crate) replica: Arc<Replica>,
     pub(crate) links: Links,
-    pub(crate) gossip: Cluster,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) prepared: Mutex<Prepared>,
     pub(crate) buffers: Buffers,
@@ -73,7 +72,10 @@ pub(crate) struct Node {
     identity: Identity,
     own: Applicant,
     consensus: Consensus,
-    dialer: Service,
+    part: CustomPart,
+    requires_tls: bool,
+    /// Random for each start.
+    run: u64,
     card: Mutex<Card>,
     peers: RwLock<BTreeMap<NodeId, Peer>>,
     /// `None` until the cluster is founded, or an emptied node has reached it.
@@ -91,7 +93,12 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn report(&self, line: impl Display) {
-        quorate_systems::report(format_args!("{}: {line}", self.id));
+        tracing::warn!("{}: {line}", self.id);
+    }
+
+    /// Like [`report`](Self::report), for an event that needs no operator.
+    fn inform(&self, line: impl Display) {
+        tracing::info!("{}: {line}", self.id);
     }
 
     /// Runs an operation of the store at a node, which may be this one.
@@ -117,13 +124,16 @@ impl Node {
         call: Call,
         within: Duration,
     ) -> Outcome<T> {
-        let client = self.peers.read().get(&to).ok_or(Miss::Absent)?.client.clone();
+        let peer = self.peers.read().get(&to).map(|peer| (peer.client.clone(), peer.run));
+        let (client, run) = peer.ok_or(Miss::Absent)?;
         if self.links.is_cut(to) {
             sleep(within).await;
             return Err(NO_ANSWER);
         }
 
-        match client.call(pack(&Envelope { from: self.id, call }), within).await {
+        let message = Message::Peer(Envelope { from: self.id, run, call });
+        match client.call(pack(&message), within).await {
+            Ok(response) if response.status == CustomPart::FORBIDDEN => Err(Miss::Absent),
             Ok(response) => unpack(&response.body).unwrap_or(Err(NO_ANSWER)),
             Err(RequestError::Rejected { .. } | RequestError::NotSent(Cause::Full)) => {
                 Err(Miss::Busy)
@@ -133,16 +143,35 @@ impl Node {
         }
     }
 
+    async fn answer(&self, body: Bytes) -> Bytes {
+        match unpack(&body) {
+            Some(Message::Peer(envelope)) => self.answer_peer(envelope).await,
+            // Boxed, so that the rare tool does not enlarge the future of every request.
+            Some(Message::Tool(request)) => pack(&Box::pin(self.answer_tool(*request)).await),
+            None => pack(&ABSENT),
+        }
+    }
+
     /// Returns a packed `Outcome`, of the type that [`Call`] names.
-    async fn answer_peer(&self, body: Bytes) -> Bytes {
-        let Some(Envelope { from, call }) = unpack(&body) else { return pack(&ABSENT) };
+    async fn answer_peer(&self, envelope: Envelope) -> Bytes {
+        let Envelope { from, run, call } = envelope;
         if self.links.is_cut(from) {
             return std::future::pending().await;
         }
 
+        let knows_run = run == Some(self.run);
         match call {
+            Call::Heartbeat(heartbeat) => {
+                let noted = self.note_caller(from, &heartbeat);
+                // Until the caller knows this run, its store may have the link of the former one.
+                if noted.is_ok() && knows_run {
+                    _ = self.note_card(from, heartbeat.card);
+                }
+                pack(&noted.map(|()| self.own_card()))
+            }
+            // The caller has judged another process, which may have had another directory.
+            _ if !knows_run => pack(&ABSENT),
             Call::Store(operation) => pack(&self.perform(operation).await),
-            Call::Heartbeat(card) => pack(&self.note_card(from, *card).map(|()| self.own_card())),
             Call::Fetch => pack(&self.metadata().map_err(Miss::Refused)),
             Call::Found => pack(&self.founder.get().ok_or(Miss::Absent)),
             // Boxed, so that these rare calls do not enlarge the future of every request.

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::NodeId;
-use quorate_systems::{Failure, Site, report};
+use quorate_systems::{Failure, Site};
 use tokio::time::{Instant, sleep};
+use tracing::warn;
 
-use crate::admin::{CONNECTING_MAX, Request, ask};
+use crate::admin::{CONNECTING_MAX, Caller, Request};
 use crate::arguments::Options;
 use crate::directory::{Identity, load_metadata};
 use crate::error::Error;
@@ -31,7 +32,8 @@ impl Origin {
         // A member ignores its seed, which may be gone, or serve another cluster by now.
         let knows = |it: &Metadata, id| it.members.contains_key(&id) || it.is_gone(id);
         if !options.seed.is_empty() && metadata.as_ref().is_none_or(|it| !knows(it, own.id)) {
-            let offered = ask_seeds(&own, options).await?;
+            let caller = Caller::new(site.config.tls.as_ref())?;
+            let offered = ask_seeds(&caller, &own, options).await?;
             if metadata.is_some_and(|it| offered.lineage.conflicts_with(it.lineage.head)) {
                 let problem = "belongs to another cluster than the seed";
                 return Err(format!("{} {problem}: {OTHER_SEED}", data.display()).into());
@@ -81,7 +83,11 @@ fn describe(site: &Site, options: &Options) -> Result<Applicant, Failure> {
 }
 
 /// Waits for a seed that is starting or busy, but gives up on addresses without an answer.
-async fn ask_seeds(own: &Applicant, options: &Options) -> Result<Arc<Metadata>, Failure> {
+async fn ask_seeds(
+    caller: &Caller,
+    own: &Applicant,
+    options: &Options,
+) -> Result<Arc<Metadata>, Failure> {
     let cluster_name = options.cluster_name.clone();
     let request = Request::Introduce { cluster_name, applicant: own.clone() };
     let own_address = own.addresses.clients.to_string();
@@ -91,7 +97,7 @@ async fn ask_seeds(own: &Applicant, options: &Options) -> Result<Arc<Metadata>, 
     let seeds = options.seed.iter().filter(|seed| **seed != own_address);
     for (attempt, seed) in seeds.cycle().enumerate() {
         let has_tried_all = attempt + 1 >= options.seed.len();
-        let reason = match ask(seed, &request).await {
+        let reason = match caller.ask(seed, &request).await {
             Ok(Ok(overview)) => return Ok(overview.metadata),
             Ok(Err(Error::Invalid(refusal))) => return Err(refusal.into()),
             Ok(Err(error)) => {
@@ -105,7 +111,7 @@ async fn ask_seeds(own: &Applicant, options: &Options) -> Result<Arc<Metadata>, 
         };
 
         if reported.insert(reason.clone()) {
-            report(format_args!("{}: waiting for the seed {seed}: {reason}", own.id));
+            warn!("{}: waiting for the seed {seed}: {reason}", own.id);
         }
         sleep(RETRY_PAUSE).await;
     }

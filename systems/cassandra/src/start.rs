@@ -9,8 +9,10 @@ use std::time::Duration;
 use futures::future::{join_all, select_all, try_join_all};
 use quorate_systems::{Failure, Interrupt, Layout, Spread, System, say};
 use tokio::time::sleep;
+use tracing::warn;
 
 use crate::consensus::{raft_config, recover};
+use crate::directory::CATALOG;
 use crate::node::{Node, Running};
 use crate::origin::Origin;
 use crate::ring::NODES_MAX;
@@ -35,6 +37,10 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
     }
     if arguments.common.peers.len() > NODES_MAX {
         return Err(format!("--peers may name at most {NODES_MAX} nodes").into());
+    }
+
+    if options.forward_port.is_some() {
+        warn!("--forward-port has no effect: nodes exchange their rows on the port in --peers");
     }
 
     let mut layout = Layout::open(&arguments.common, SYSTEM)?;
@@ -106,6 +112,7 @@ const READINESS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const SYSTEM: System = System {
     name: "mini-cassandra",
+    main_part: CATALOG,
     port: 9042,
     authenticates_clients: false,
     spread: Spread::Hosts,

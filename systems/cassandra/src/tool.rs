@@ -8,23 +8,28 @@ use quorate_core::NodeId;
 use quorate_systems::{Failure, say};
 use tokio::time::sleep;
 
-use crate::admin::{Overview, Request, ask};
+use crate::admin::{Caller, Overview, Request};
 use crate::arguments::Tool;
 use crate::metadata::{Metadata, Phase, Removal};
 use crate::ring::{BUCKET_BITS, BUCKETS};
 
 pub(crate) async fn run(tool: &Tool) -> Result<(), Failure> {
-    match tool {
-        Tool::Status(at) => show(&ask(&at.host, &Request::Status).await??),
-        Tool::Cancel(at) => show(&ask(&at.host, &Request::Cancel).await??),
-        Tool::Decommission { node, at } => {
-            let overview = ask(&at.host, &Request::Decommission(*node)).await??;
-            wait_for_removal(*node, &at.host, overview).await
+    let caller = Caller::new(tool.at().tls().as_ref())?;
+    let host = &tool.at().host;
+    let request = match *tool {
+        Tool::Status(_) => Request::Status,
+        Tool::Cancel(_) => Request::Cancel,
+        Tool::Decommission { node, .. } => Request::Decommission(node),
+        Tool::Removenode { node, accept_data_loss, .. } => {
+            Request::Remove(Removal { id: node, accepts_loss: accept_data_loss })
         }
-        Tool::Removenode { node, accept_data_loss, at } => {
-            let removal = Removal { id: *node, accepts_loss: *accept_data_loss };
-            let overview = ask(&at.host, &Request::Remove(removal)).await??;
-            wait_for_removal(*node, &at.host, overview).await
+    };
+
+    let overview = caller.ask(host, &request).await??;
+    match *tool {
+        Tool::Status(_) | Tool::Cancel(_) => show(&overview),
+        Tool::Decommission { node, .. } | Tool::Removenode { node, .. } => {
+            wait_for_removal(node, &caller, host, overview).await
         }
     }
 }
@@ -68,16 +73,18 @@ fn count_buckets(metadata: &Metadata) -> Result<BTreeMap<NodeId, u64>, Failure> 
     Ok(buckets)
 }
 
-async fn wait_for_removal(id: NodeId, host: &str, mut overview: Overview) -> Result<(), Failure> {
+async fn wait_for_removal(
+    id: NodeId,
+    caller: &Caller,
+    host: &str,
+    mut overview: Overview,
+) -> Result<(), Failure> {
     let mut printed = Vec::new();
     loop {
         let metadata = &overview.metadata;
-        if metadata.removed.contains(&id) && !metadata.departing.contains(&id) {
+        if metadata.has_left(id)? {
             say(format_args!("{id} has left the cluster"));
             return Ok(());
-        }
-        if metadata.phase(id) == Some(Phase::Normal) {
-            return Err(format!("the decommission of {id} was canceled").into());
         }
 
         for remark in overview.remarks.iter().filter(|it| !printed.contains(*it)) {
@@ -85,15 +92,15 @@ async fn wait_for_removal(id: NodeId, host: &str, mut overview: Overview) -> Res
         }
         printed.clone_from(&overview.remarks);
         sleep(POLL_INTERVAL).await;
-        overview = ask_any(host, metadata).await?;
+        overview = ask_any(caller, host, metadata).await?;
     }
 }
 
 /// Falls back on the other members, because `host` may be the node that leaves.
-async fn ask_any(host: &str, known: &Metadata) -> Result<Overview, Failure> {
+async fn ask_any(caller: &Caller, host: &str, known: &Metadata) -> Result<Overview, Failure> {
     let others = known.members.values().map(|member| member.addresses.clients.to_string());
     for host in [host.to_owned()].into_iter().chain(others) {
-        if let Ok(Ok(overview)) = ask(&host, &Request::Status).await {
+        if let Ok(Ok(overview)) = caller.ask(&host, &Request::Status).await {
             let lineage = &overview.metadata.lineage;
             if lineage.head == known.lineage.head || lineage.follows(known.lineage.head) {
                 return Ok(overview);

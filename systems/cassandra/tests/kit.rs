@@ -22,28 +22,24 @@ pub(crate) struct Cassandra {
     /// The further arguments of each node that has a seed.
     joiners: BTreeMap<u64, Vec<String>>,
     http: Vec<Ports>,
-    arguments: Vec<&'static str>,
+    arguments: Vec<String>,
 }
 
 impl Cassandra {
     /// Starts nodes whose requests do not time out on a busy machine.
-    pub(crate) async fn start(nodes: u64, arguments: &[&'static str]) -> Self {
+    pub(crate) async fn start(nodes: u64, arguments: &[&str]) -> Self {
         Self::with_timeout(nodes, "20000", arguments).await
     }
 
-    pub(crate) async fn with_timeout(
-        nodes: u64,
-        millis: &'static str,
-        arguments: &[&'static str],
-    ) -> Self {
+    pub(crate) async fn with_timeout(nodes: u64, millis: &str, arguments: &[&str]) -> Self {
         Self::of_program(PROGRAM.as_ref(), nodes, millis, arguments).await
     }
 
     pub(crate) async fn of_program(
         program: &Path,
         nodes: u64,
-        millis: &'static str,
-        arguments: &[&'static str],
+        millis: &str,
+        arguments: &[&str],
     ) -> Self {
         let mut cluster = Cluster::found(program, 0, &[]).unwrap();
         for id in 1..=nodes {
@@ -51,6 +47,7 @@ impl Cassandra {
         }
         let http = (0..nodes).map(|_| Ports::reserve(1).unwrap()).collect();
         let arguments = [&["--faults", "--request-timeout-ms", millis], arguments].concat();
+        let arguments = arguments.into_iter().map(str::to_owned).collect();
         let mut cassandra =
             Self { cluster, nodes, founders: nodes, joiners: BTreeMap::new(), http, arguments };
         for id in 1..=nodes {
@@ -67,7 +64,8 @@ impl Cassandra {
 
     pub(crate) fn try_start(&mut self, id: u64, further: &[&str]) -> Result<(), Failure> {
         let http = self.http_address(id);
-        let mut arguments = [&self.arguments[..], &["--http", &http], further].concat();
+        let common: Vec<&str> = self.arguments.iter().map(String::as_str).collect();
+        let mut arguments = [&common[..], &["--http", &http], further].concat();
         let mut peers = Vec::from_iter(1..=self.founders);
         if let Some(joining) = self.joiners.get(&id) {
             arguments.extend(joining.iter().map(String::as_str));
@@ -226,7 +224,9 @@ impl Cassandra {
 
     pub(crate) async fn get(&self, id: u64, path: &str) -> String {
         let mut stream = TcpStream::connect(self.http_address(id)).await.unwrap();
-        stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).await.unwrap();
+        let request =
+            format!("GET {path} HTTP/1.1\r\naccept: application/openmetrics-text\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
         let mut response = String::new();
         bounded(stream.read_to_string(&mut response)).await.unwrap();
         response

@@ -1,6 +1,7 @@
 //! Tests of the program `mini-cassandra`, as child processes on loopback.
 #![cfg(test)]
 
+mod administration;
 mod batches;
 mod cells;
 mod disks;

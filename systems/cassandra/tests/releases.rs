@@ -123,7 +123,7 @@ async fn keep_prepared_statements(release: &Release) {
     assert_like(cassandra.run(1, &queries[0]).await.unwrap_err(), "0x2200 .. prepare it again");
 }
 
-struct Ring;
+pub(crate) struct Ring;
 
 impl Subject for Ring {
     const PROGRAM: &str = PROGRAM;

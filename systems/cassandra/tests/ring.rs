@@ -2,15 +2,18 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use futures::future::join_all;
 use mini_cassandra::client::{Connection, Query};
-use quorate_harness::Ports;
+use quorate_harness::{Ports, Process};
 use tokio::time::sleep;
 
-use crate::kit::{ALL, COUNT, Cassandra, ONE, QUORUM, assert_like, bounded, eventually, insert};
+use crate::kit::{
+    ALL, COUNT, Cassandra, ONE, PROGRAM, QUORUM, assert_like, bounded, eventually, insert,
+};
 
 #[tokio::test]
 async fn three_nodes_grow_to_five_and_shrink_to_three_under_load_and_kills() {
@@ -233,6 +236,47 @@ async fn an_emptied_founder_copies_from_the_nodes_that_joined_later() {
     cassandra.wait_for_report(1, "move its directory away").await;
     cassandra.wait_for_rows(2, QUORUM, COUNT, &["50"]).await;
     eventually(async || cassandra.cluster.exit_code(1) == Some(1)).await;
+}
+
+#[tokio::test]
+async fn a_member_is_found_at_its_new_address() {
+    let mut cassandra = Cassandra::start(1, &[]).await;
+    cassandra.join(2, 1, &[]).unwrap();
+    cassandra.wait_until_whole().await;
+    cassandra.set_factor(1, 2).await;
+
+    let ports = Ports::reserve(2).unwrap();
+    cassandra.cluster.kill(2);
+    cassandra.cluster.add(2, ports);
+    cassandra.restart(2);
+    cassandra.wait_until_whole().await;
+    cassandra.rows(1, ALL, &insert(1, 1, "a")).await;
+    let address = cassandra.cluster.peer_address(2).to_string();
+    eventually(async || cassandra.tool(1, "status").await.unwrap().contains(&address)).await;
+}
+
+#[tokio::test]
+async fn a_replacement_may_take_the_addresses_of_its_dead_node() {
+    let mut cassandra = Cassandra::start(3, &[]).await;
+    cassandra.fill(1, ALL, "ks.t", (0..50).collect()).await;
+    cassandra.cluster.kill(3);
+    cassandra.wait_for_side(&[1, 2]).await;
+
+    let data = tempfile::tempdir().unwrap();
+    let cluster = &cassandra.cluster;
+    let arguments = format!(
+        "--child --id 4 --peers 4={} --listen {} --seed {} --replace 3 --data",
+        cluster.peer_address(3),
+        cluster.address(3),
+        cluster.address(1)
+    );
+    let mut command = Command::new(PROGRAM);
+    command.args(arguments.split(' ')).arg(data.path());
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+    let _replacement = Process::spawn(&mut command).unwrap();
+
+    eventually(async || cassandra.tool(1, "status").await.unwrap().contains("UN  4")).await;
+    cassandra.wait_for_rows(3, ALL, COUNT, &["50"]).await;
 }
 
 #[tokio::test]

@@ -40,14 +40,24 @@ impl Context<'_> {
             return path.canonicalize().map_err(fail);
         }
 
+        self.build(name, &["--release", "--manifest-path", "systems/Cargo.toml"])?;
+        Ok(self.target.join("release").join(name))
+    }
+
+    /// Builds the tool `quorate`.
+    pub(crate) fn tool(&self) -> Result<PathBuf, String> {
+        self.build("quorate", &["--package", "quorate-cli"])?;
+        Ok(self.target.join("debug/quorate"))
+    }
+
+    fn build(&self, name: &str, options: &[&str]) -> Result<(), String> {
         let mut cargo =
             Command::new(env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
-        cargo.current_dir(self.root);
-        cargo.args(["build", "--release", "--manifest-path", "systems/Cargo.toml", "--bin", name]);
+        cargo.current_dir(self.root).args(["build", "--bin", name]).args(options);
         cargo.arg("--target-dir").arg(&self.target);
         if !cargo.status().is_ok_and(|status| status.success()) {
             return Err(format!("{name} cannot be built"));
         }
-        Ok(self.target.join("release").join(name))
+        Ok(())
     }
 }

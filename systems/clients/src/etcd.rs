@@ -24,6 +24,7 @@ pub(crate) fn run(context: &Context<'_>, report: &mut Report) -> Result<(), Stri
         return Ok(());
     }
     let mini_etcd = &context.server("mini-etcd", "MINI_ETCD_BIN")?;
+    let tool = &context.tool()?;
     let installer = &context.installer;
     let original = &install(installer)?;
     for group in groups {
@@ -35,7 +36,8 @@ pub(crate) fn run(context: &Context<'_>, report: &mut Report) -> Result<(), Stri
         for &server in servers {
             report.group(&format!("{server} {}", group.name), |directory, report| {
                 ensure_version(original, CONTROL_VERSION, directory)?;
-                (group.run)(Setup { installer, mini_etcd, original, server, directory }, report)
+                let setup = Setup { installer, mini_etcd, tool, original, server, directory };
+                (group.run)(setup, report)
             })?;
         }
     }

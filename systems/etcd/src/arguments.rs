@@ -11,7 +11,6 @@ use std::time::Duration;
 use clap::builder::BoolishValueParser;
 use clap::{Parser, value_parser};
 use quorate::TlsConfig;
-use quorate_systems::report;
 
 use self::foreign::CommandLine;
 use self::placement::Placement;
@@ -34,7 +33,8 @@ pub(crate) struct Arguments {
     #[arg(long = "advertise-client-urls", value_name = "URL,..", conflicts_with = "nodes")]
     #[arg(value_parser = parse_urls)]
     pub(crate) client_urls: Option<String>,
-    /// Starts a new cluster from a file of `etcdctl snapshot save`. Pass it to every member, once.
+    /// Starts a new cluster from a file of `etcdctl snapshot save` or `quorate backup`. Pass it to
+    /// every member, once.
     #[arg(long, value_name = "FILE", conflicts_with = "join")]
     pub(crate) restore: Option<PathBuf>,
     /// After a lost majority: makes this stopped member the origin of a new cluster, and exits.
@@ -55,6 +55,7 @@ pub(crate) struct Arguments {
     client_cert_auth: Option<bool>,
     /// The certificate for mutual TLS between the members, in PEM.
     #[arg(long, value_name = "FILE", requires_all = ["peer_key_file", "peer_trusted_ca_file"])]
+    #[arg(conflicts_with = "tls_dir")]
     peer_cert_file: Option<PathBuf>,
     /// The private key of that certificate, in PEM.
     #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
@@ -85,6 +86,9 @@ pub(crate) struct Arguments {
     /// The hash of the token with which this member bootstraps.
     #[arg(skip)]
     pub(crate) cluster: Option<u64>,
+    /// The lines for the log, which starts after the arguments are read.
+    #[arg(skip)]
+    pub(crate) remarks: Vec<String>,
 }
 
 impl Arguments {
@@ -93,18 +97,15 @@ impl Arguments {
     pub(crate) fn read() -> Result<Self, String> {
         let line = CommandLine::read(env::args_os().collect(), env::vars_os())?;
         let mut arguments = Self::parse_from(line.words);
+        arguments.remarks = line.remarks;
         arguments.place_member()?;
         arguments.check()?;
-        arguments.common.authenticates_peers = arguments.peer_cert_file.is_some();
-
-        for remark in line.remarks {
-            report(remark);
-        }
+        arguments.common.peer_tls = arguments.peer_tls();
         Ok(arguments)
     }
 
     /// Returns the TLS settings of the node. As in etcd, the authority alone decides who is a peer.
-    pub(crate) fn peer_tls(&self) -> Option<TlsConfig> {
+    fn peer_tls(&self) -> Option<TlsConfig> {
         let mut tls = TlsConfig::new(
             "mini-etcd.internal",
             self.peer_trusted_ca_file.as_ref()?,

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::{Config, Node, NodeId, StartError, Status};
+use quorate::{Config, Host, Node, NodeId, StartError, Status};
 use quorate_coordination::{Applied, Command, ConsistentCore, Failed, Refused, Revision, Store};
 use quorate_systems::run_blocking;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -23,6 +23,7 @@ use crate::services::renewals::Renewals;
 
 pub(crate) struct Member {
     pub(crate) id: NodeId,
+    pub(crate) host: Host,
     pub(crate) core: ConsistentCore,
     pub(crate) settings: Settings,
     pub(crate) renewals: Renewals,
@@ -71,19 +72,25 @@ pub(crate) enum Consistency {
 }
 
 impl Member {
-    /// Starts the node, and adds the background work of the member to `tasks`.
+    /// Starts the node, and adds the background work of the member to `tasks`. `cluster` is the
+    /// name with which it bootstraps.
     pub(crate) async fn start(
-        mut config: Config,
+        host: Host,
+        cluster: Option<u64>,
         settings: Settings,
         tasks: &mut JoinSet<()>,
     ) -> std::result::Result<Arc<Self>, StartError> {
-        config.max_command_bytes = COMMAND_BYTES_MAX;
-        config.max_requests = settings.max_client_requests + RESERVED_REQUESTS;
-        config.request_timeout = REQUEST_TIMEOUT;
-        let id = config.node;
-        let core = ConsistentCore::start(config).await?;
+        let tune = |config: &mut Config| {
+            config.cluster = cluster;
+            config.max_command_bytes = COMMAND_BYTES_MAX;
+            config.max_requests = settings.max_client_requests + RESERVED_REQUESTS;
+            config.request_timeout = REQUEST_TIMEOUT;
+        };
+        let core = ConsistentCore::on_keeping_leases(&host, PART, tune).await?;
+
         let member = Arc::new(Self {
-            id,
+            id: host.node(),
+            host,
             renewals: Renewals::start(core.node().clone(), tasks),
             core,
             settings,
@@ -233,6 +240,8 @@ impl Member {
         Acknowledgement { header: self.header(applied.revision) }
     }
 }
+
+pub(crate) const PART: &str = "keys";
 
 /// The oldest version that kubeadm 1.34 accepts. From 3.5.13 on, Kubernetes serves consistent lists
 /// from its cache, and so relies on progress requests of watches. It assumes nothing else.

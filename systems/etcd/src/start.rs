@@ -11,10 +11,12 @@ use futures::future::{join_all, try_join_all};
 use quorate::StopError;
 use quorate_systems::{Failure, Interrupt, Layout, Site, Spread, System, report, say, with_causes};
 use tokio::task::JoinSet;
+use tracing::warn;
 
 use self::ports::Ports;
+use self::restore::Backup;
 use crate::arguments::Url;
-use crate::member::{Member, Settings};
+use crate::member::{Member, PART, Settings};
 use crate::{Arguments, demo, wire};
 
 /// Runs the program with the arguments of this process, until it is interrupted or a member fails.
@@ -31,18 +33,36 @@ pub fn run() -> ExitCode {
 }
 
 async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Failure> {
+    for remark in &arguments.remarks {
+        warn!("{remark}");
+    }
     let mut ports = Ports::open(arguments)?;
-    let authenticates_clients = arguments.authenticates_clients();
-    let system =
-        System { name: "mini-etcd", port: 2379, authenticates_clients, spread: Spread::Ports };
+    let system = System {
+        name: "mini-etcd",
+        main_part: PART,
+        port: 2379,
+        authenticates_clients: arguments.authenticates_clients(),
+        spread: Spread::Ports,
+    };
+    let backup = arguments.restore.as_deref().map(|file| Backup::check(file, system, arguments));
+    let backup = backup.transpose()?;
+
     let mut layout = Layout::open(&arguments.common, system)?;
     if arguments.recover {
         return restore::recover(&layout.sites[0].config);
     }
+
     let mut members = Vec::new();
     let running = async {
         let mut endings = Vec::new();
-        for site in layout.sites.drain(..) {
+        for mut site in layout.sites.drain(..) {
+            site.config.cluster = arguments.cluster;
+            let listen = arguments.placement.listen_peer_urls.as_ref();
+            site.config.listen = listen.map(|url| url.address.clone());
+            if let Some(backup) = backup {
+                backup.restore(&mut site)?;
+            }
+
             let (member, tasks) = start_member(arguments, site, &mut ports).await?;
             members.push(Arc::clone(&member));
             endings.push(wait_for_end(member, tasks));
@@ -65,14 +85,9 @@ async fn start_member(
     ports: &mut Ports,
 ) -> Result<(Arc<Member>, JoinSet<()>), Failure> {
     let address = site.reachable_address()?;
-    let Site { mut config, listener } = site;
+    let host = site.start_host().await?;
+    let Site { config, listener, .. } = site;
     let ports = ports.take(listener);
-    config.cluster = arguments.cluster;
-    config.tls = arguments.peer_tls();
-    config.listen = arguments.placement.listen_peer_urls.as_ref().map(|url| url.address.clone());
-    if let Some(file) = &arguments.restore {
-        restore::prepare(&mut config, file)?;
-    }
 
     let own_url = Url { has_tls: ports[0].tls.is_some(), address };
     let settings = Settings {
@@ -85,7 +100,7 @@ async fn start_member(
         progress_interval: arguments.watch_progress_notify_interval,
     };
     let mut tasks = JoinSet::new();
-    let member = Member::start(config.clone(), settings, &mut tasks).await?;
+    let member = Member::start(host, config.cluster, settings, &mut tasks).await?;
     let served = Arc::clone(&member);
     tasks.spawn(async move {
         // If the peers run as another cluster, serving alone would split the brain.
@@ -116,7 +131,7 @@ async fn wait_for_end(member: Arc<Member>, tasks: JoinSet<()>) -> Result<(), Fai
     let name = &member.settings.name;
     match member.node().stopped().await {
         Ok(()) => {}
-        Err(StopError::Removed) => report(format_args!("{name}: removed from the cluster")),
+        Err(StopError::Removed) => warn!("{name}: removed from the cluster"),
         Err(error @ StopError::Yielded { .. }) => {
             return Err(format!("{name}: {error} without --restore").into());
         }
@@ -128,7 +143,7 @@ async fn wait_for_end(member: Arc<Member>, tasks: JoinSet<()>) -> Result<(), Fai
 }
 
 async fn stop(members: &[Arc<Member>]) {
-    join_all(members.iter().map(|member| member.core.stop())).await;
+    join_all(members.iter().map(|member| member.host.stop())).await;
 }
 
 /// The time that a removed member has to answer the request for its removal.

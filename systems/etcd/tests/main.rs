@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
 
+mod administration;
 mod faults;
 mod flags;
 mod keys;

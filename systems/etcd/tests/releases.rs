@@ -30,7 +30,7 @@ fn etcd_records_missing_directories() {
     releases::record::<Etcd>(&Release::from_environment().unwrap()).unwrap();
 }
 
-struct Etcd;
+pub(crate) struct Etcd;
 
 impl Subject for Etcd {
     const PROGRAM: &str = crate::kit::PROGRAM;

@@ -9,9 +9,10 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Request;
 use quorate::{Node, Reason};
-use quorate_systems::{Failure, report, say};
+use quorate_systems::{Failure, say};
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
 
 use crate::api::text;
 use crate::catalog::{Catalog, Endpoint};
@@ -54,7 +55,7 @@ pub(crate) async fn join(
             "no other broker of --peers has answered".to_owned()
         };
         if obstacle != reported {
-            report(format_args!("{}: waiting to join: {obstacle}", status.raft.id));
+            warn!("{}: waiting to join: {obstacle}", status.raft.id);
             reported = obstacle;
         }
     }

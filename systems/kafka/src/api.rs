@@ -1,6 +1,6 @@
 //! Passes each request to the module that answers it.
 
-mod brokers;
+pub(crate) mod brokers;
 mod configs;
 mod delete_records;
 mod fetch;

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use quorate::quorate_consensus::Term;
+use quorate::quorate_host::CustomPart;
 use quorate::{Node, NodeId, WriteError};
 use quorate_replication::primary::Roles;
 use quorate_systems::{Buffers, run_blocking};
@@ -26,7 +27,7 @@ use tokio::time::timeout;
 
 pub(crate) use self::lookup::Lookup;
 pub(crate) use self::recovery::recover;
-pub(crate) use self::startup::Starting;
+pub(crate) use self::startup::{CATALOG, Starting};
 use crate::api::produce::RefusedStarts;
 use crate::arguments::Options;
 use crate::catalog::{
@@ -42,6 +43,8 @@ pub(crate) struct Broker {
     pub(crate) data: PathBuf,
     pub(crate) node: Node<Catalog>,
     pub(crate) network: Multiplexer<Tcp>,
+    /// Whether administrators need a certificate, which clients of Kafka cannot show.
+    pub(crate) requires_tls: bool,
     /// The open replicas.
     pub(crate) partitions: RwLock<BTreeMap<LogId, Arc<Partition>>>,
     /// The replicas that need an operator, with the reason.
@@ -53,6 +56,8 @@ pub(crate) struct Broker {
     pub(crate) appending_bytes: Arc<Semaphore>,
     /// The replicas that `--take-over` names, until they start. One that moves here is not meant.
     pub(crate) take_overs: Mutex<BTreeSet<LogId>>,
+    /// Connects `network` to the other brokers.
+    part: CustomPart,
     identity: u64,
     /// The voters of Raft at the start. The topology lacks those that have never registered.
     first_voters: BTreeSet<NodeId>,
@@ -205,7 +210,7 @@ impl Broker {
     }
 
     pub(crate) fn report(&self, line: impl Display) {
-        quorate_systems::report(format_args!("{}: {line}", self.id));
+        tracing::warn!("{}: {line}", self.id);
     }
 
     fn logs_directory(&self) -> PathBuf {

@@ -11,8 +11,8 @@ mod clock;
 mod coordinator;
 mod demo;
 mod errors;
-mod http;
 mod partition;
+mod partitions_part;
 mod start;
 mod wire;
 

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use quorate_systems::{Failure, Interrupt, Layout, Spread, System, say};
 use tokio::sync::watch;
 
-use crate::broker::{Starting, recover};
+use crate::broker::{CATALOG, Starting, recover};
 use crate::{Arguments, admin, demo};
 
 /// Runs the program until it is interrupted, or a broker fails.
@@ -29,6 +29,7 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
     }
     let system = System {
         name: "mini-kafka",
+        main_part: CATALOG,
         port: 9092,
         authenticates_clients: false,
         spread: Spread::Ports,

@@ -1,6 +1,7 @@
 //! Tests of the program `mini-kafka`, as child processes on loopback.
 #![cfg(test)]
 
+mod administration;
 mod brokers;
 mod clients;
 mod compaction;

@@ -45,7 +45,9 @@ async fn the_http_port_has_probes_and_the_metrics_of_partitions() {
     kafka.produce(0, &["a", "b"]).await;
     let get = async |path: &str| {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).await.unwrap();
+        let request =
+            format!("GET {path} HTTP/1.1\r\naccept: application/openmetrics-text\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
         let mut response = String::new();
         bounded(stream.read_to_string(&mut response)).await.unwrap();
         response

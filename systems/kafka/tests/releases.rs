@@ -34,7 +34,7 @@ fn kafka_records_missing_directories() {
     releases::record::<Brokers>(&Release::from_environment().unwrap()).unwrap();
 }
 
-struct Brokers;
+pub(crate) struct Brokers;
 
 impl Subject for Brokers {
     const PROGRAM: &str = crate::kit::PROGRAM;
@@ -71,7 +71,7 @@ impl Subject for Brokers {
     async fn contents(target: Target<'_>) -> Result<Vec<String>, Failure> {
         // Only the leader serves messages. The other brokers have them if they are in sync.
         let partition = partition(target).await?;
-        if partition.isr_nodes.len() < target.all.len() {
+        if partition.isr_nodes.len() < partition.replica_nodes.len() {
             return Err(format!("only {:?} are in sync", partition.isr_nodes).into());
         }
 

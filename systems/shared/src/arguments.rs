@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::{Args, value_parser};
-use quorate::NodeId;
+use clap::{Args, ValueEnum, value_parser};
+use quorate::{NodeId, TlsConfig, TlsStage};
 
 use crate::Failure;
+use crate::logging::LogLevel;
 
 /// The nodes that this process runs, and where.
 #[derive(Args, Debug)]
@@ -37,15 +38,37 @@ pub struct Arguments {
     /// Allows ports without authentication on other addresses than loopback.
     #[arg(long)]
     pub(crate) trust_network: bool,
+    /// Turns on mutual TLS for nodes and administrators, with the files of `quorate certs`.
+    #[arg(long, value_name = "DIR", requires = "tls_domain")]
+    tls_dir: Option<PathBuf>,
+    /// The --domain that `quorate certs` was given.
+    #[arg(long, value_name = "NAME", requires = "tls_dir")]
+    tls_domain: Option<String>,
+    /// To turn on TLS without a pause, restart all nodes with each stage in turn. Default: require.
+    #[arg(long, value_name = "STAGE", requires = "tls_dir")]
+    tls_stage: Option<Stage>,
+    /// The least important lines of the log. Default: info; for several nodes, only problems.
+    #[arg(long, value_name = "LEVEL")]
+    log_level: Option<LogLevel>,
     /// Runs three processes under faults, and checks that nothing is lost.
     #[arg(long, exclusive = true)]
     pub demo: bool,
     /// Ends when the standard input is closed, so that a child never outlives its parent.
     #[arg(long, hide = true)]
     pub(crate) child: bool,
-    /// Set by a system whose nodes use mutual TLS, so that their port may be exposed.
+    /// Set by a system that has further flags for the certificates of its nodes.
     #[arg(skip)]
-    pub authenticates_peers: bool,
+    pub peer_tls: Option<TlsConfig>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Stage {
+    /// Accepts callers with and without TLS, and dials without.
+    Accept,
+    /// Accepts both, and dials with TLS.
+    Dial,
+    /// Accepts only callers with a certificate.
+    Require,
 }
 
 impl Arguments {
@@ -60,6 +83,30 @@ impl Arguments {
         }
         let remedy = "use a loopback address, or pass --trust-network";
         Err(format!("anyone who reaches {address} could read and write: {remedy}").into())
+    }
+
+    /// Returns the certificates with which `node` meets its peers.
+    pub(crate) fn tls_of(&self, node: NodeId) -> Option<TlsConfig> {
+        let Some((directory, domain)) = self.tls_dir.as_ref().zip(self.tls_domain.as_ref()) else {
+            return self.peer_tls.clone();
+        };
+
+        let own_file = |extension| directory.join(format!("{node}.{extension}"));
+        let mut tls =
+            TlsConfig::new(domain, directory.join("ca.pem"), own_file("pem"), own_file("key"));
+        tls.stage = match self.tls_stage {
+            Some(Stage::Accept) => TlsStage::Accept,
+            Some(Stage::Dial) => TlsStage::Dial,
+            Some(Stage::Require) | None => TlsStage::Require,
+        };
+        Some(tls)
+    }
+
+    /// Nodes in one process would fill the first screen with their elections, unless they have
+    /// refusals to report.
+    pub(crate) fn log_level(&self) -> Option<LogLevel> {
+        let is_operated = self.id.is_some() || self.tls_dir.is_some() || self.peer_tls.is_some();
+        self.log_level.or_else(|| is_operated.then_some(LogLevel::Info))
     }
 }
 

@@ -97,7 +97,7 @@ impl Cluster {
         arguments: &[&str],
     ) -> Result<(), Failure> {
         self.kill(id);
-        let peer = |id| format!("{id:x}={}", self.nodes[id].ports.addresses()[0]);
+        let peer = |id: &u64| format!("{id:x}={}", self.peer_address(*id));
         let peers: Vec<String> = peers.iter().map(peer).collect();
         let log = self.directory(id).with_extension("log");
         let mut command = Command::new(&self.program);
@@ -162,6 +162,18 @@ impl Cluster {
     #[must_use]
     pub fn address(&self, id: u64) -> SocketAddr {
         self.nodes[&id].ports.addresses()[1]
+    }
+
+    /// Returns the address of a node for its peers, and for the tool `quorate`.
+    #[must_use]
+    pub fn peer_address(&self, id: u64) -> SocketAddr {
+        self.nodes[&id].ports.addresses()[0]
+    }
+
+    /// Returns the standard error of a node since its last start.
+    #[must_use]
+    pub fn log(&self, id: u64) -> String {
+        std::fs::read_to_string(self.directory(id).with_extension("log")).unwrap_or_default()
     }
 
     /// Returns the directory of a node.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `SYSTEM` | the owner: `node 2 of mini-etcd`, or `3 nodes of mini-etcd` with `n1` to `n3` |
 //! | `PEERS` | for several nodes, the address of each one for its peers |
+//! | `_host/` | in the directory of each node, the files of its host |
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -15,6 +16,7 @@ use quorate::NodeId;
 use quorate_wal::DirectoryLock;
 use quorate_wal::data_dir::{Contents, DataDir};
 
+use crate::site::HOST;
 use crate::{Failure, parse_id};
 
 /// Marks `directory` as that of `owner`, and returns its lock.
@@ -102,8 +104,8 @@ pub fn read_or_create(
 
 /// Returns whether `directory` has a log or a folder. Other files, such as certificates, may stay.
 fn has_foreign_data(directory: &Path) -> io::Result<bool> {
-    // `quorate restore` has left a sharded backup, whose layout the start checks.
-    if directory.join("SHARDS").exists() && directory.join("RESTORED").exists() {
+    // The rebuild of a state on disk moves `SYSTEM` away. The host checks its owner too.
+    if directory.join(HOST).is_dir() {
         return Ok(false);
     }
 

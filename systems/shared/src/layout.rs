@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 
-use quorate::{Config, NodeId};
+use quorate::{Config, NodeId, TlsStage};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-use crate::{Arguments, Failure, Ports, directory, listener, report};
+use crate::{Arguments, Failure, Ports, Site, directory, listener, report};
 
 /// The facts about a system that its layout depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct System {
     /// The name of the program. Directories store it.
     pub name: &'static str,
+    /// The name of the part with Raft, whose members are the nodes. Backups store it.
+    pub main_part: &'static str,
     /// The usual port of the original.
     pub port: u16,
     /// Whether clients must prove who they are.
@@ -41,60 +43,6 @@ pub struct Layout {
     lock: Option<quorate_wal::DirectoryLock>,
     temporary: Option<TempDir>,
     reserved: Option<Ports>,
-}
-
-/// The place of one node.
-#[derive(Debug)]
-pub struct Site {
-    /// Its id, directory and peers.
-    pub config: Config,
-    /// Its open port for clients.
-    pub listener: TcpListener,
-}
-
-impl Site {
-    /// Returns the address for clients. For `0.0.0.0`, it has the host that the peers know.
-    ///
-    /// # Errors
-    ///
-    /// If the system does not tell the address of the port.
-    pub fn reachable_address(&self) -> Result<String, Failure> {
-        let listen = self.listener.local_addr()?;
-        Ok(match self.config.peers[&self.config.node].rsplit_once(':') {
-            Some((host, _)) if listen.ip().is_unspecified() => format!("{host}:{}", listen.port()),
-            _ => listen.to_string(),
-        })
-    }
-
-    /// Returns the address at which the node listens for its peers.
-    ///
-    /// # Errors
-    ///
-    /// If its name cannot be resolved.
-    pub fn peer_address(&self) -> Result<SocketAddr, Failure> {
-        resolve(&self.config.peers[&self.config.node])
-    }
-
-    /// Lets the node serve the tool of the operator at `address`.
-    ///
-    /// # Errors
-    ///
-    /// If the port would be exposed.
-    pub fn serve_tool(&mut self, address: &str, arguments: &Arguments) -> Result<(), Failure> {
-        arguments.check_exposure(resolve(address)?)?;
-        self.config.client_address = Some(address.to_owned());
-        Ok(())
-    }
-
-    /// Opens the port of `--http`, for a system that serves it in place of the node.
-    ///
-    /// # Errors
-    ///
-    /// If the port is in use.
-    pub fn take_http_port(&mut self) -> Result<Option<TcpListener>, Failure> {
-        let Some(address) = self.config.http_address.take() else { return Ok(None) };
-        listener::bind(resolve(&address)?).map(Some)
-    }
 }
 
 impl Layout {
@@ -129,10 +77,10 @@ impl Layout {
             None => layout.all_nodes(count.into(), &data, system)?,
         };
         for ((mut config, listener), offset) in configs.into_iter().zip(listeners).zip(0..) {
-            if let Some(http) = http {
-                config.http_address = Some(shifted(http, offset)?.to_string());
-            }
-            layout.sites.push(Site { config, listener });
+            config.tls = arguments.tls_of(config.node);
+            config.trusts_network = arguments.trust_network;
+            let http = http.map(|first| shifted(first, offset)).transpose()?;
+            layout.sites.push(Site { config, listener, system, http });
         }
 
         if layout.temporary.is_some() {
@@ -174,7 +122,7 @@ impl Layout {
         let own = config.peers.get(&id);
         let own =
             own.ok_or_else(|| format!("--peers has no address for {:x}, which is --id", id.0))?;
-        if !arguments.authenticates_peers {
+        if arguments.tls_of(id).is_none_or(|tls| tls.stage != TlsStage::Require) {
             arguments.check_exposure(resolve(own)?)?;
         }
         self.lock = Some(directory::claim(data, &format!("node {:x} of {}", id.0, system.name))?);

@@ -1,6 +1,7 @@
-//! The parts that all systems share: the command line, directories, signals, the port for clients,
-//! and clusters of child processes with their faults.
+//! The parts that all systems share: the command line, directories, the host, the log, signals,
+//! the port for clients, and clusters of child processes with their faults.
 
+pub mod administration;
 mod arguments;
 mod blocking;
 mod buffers;
@@ -10,11 +11,12 @@ mod faults;
 mod guarded_disk;
 mod layout;
 mod listener;
-mod probes;
+mod logging;
 mod program;
 mod readiness;
 mod recovery;
 pub mod releases;
+mod site;
 
 pub use arguments::{Arguments, parse_id};
 pub use blocking::run_blocking;
@@ -23,11 +25,11 @@ pub use cluster::Cluster;
 pub use directory::{claim, read_or_create, stored_id};
 pub use faults::cause_leader_faults;
 pub use guarded_disk::{DiskFault, Guarded};
-pub use layout::{Layout, Site, Spread, System, resolve};
+pub use layout::{Layout, Spread, System, resolve};
 pub use listener::{accept, accept_probes, bind};
-pub use probes::{LIVE_WITHIN, Probes, serve_probes};
 pub use program::{Failure, Interrupt, report, run, run_on, say, with_causes};
 pub use quorate_harness::Ports;
 pub use quorate_wal::DirectoryLock;
 pub use readiness::report_readiness;
 pub use recovery::check_recovery;
+pub use site::{Site, cannot_restore, check_backup, start_host};

@@ -12,6 +12,7 @@ use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::Arguments;
+use crate::logging::Log;
 
 /// An error that ends the program. Only a person reads it.
 pub type Failure = Box<dyn Error + Send + Sync>;
@@ -49,6 +50,7 @@ pub fn run(
             end_with_parent();
         }
         if !arguments.demo {
+            let _log = Log::start(arguments.log_level())?;
             return serve(interrupt).await;
         }
         tokio::select! {

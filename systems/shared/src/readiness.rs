@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use quorate::NodeId;
 use tokio::time::{Instant, sleep};
+use tracing::warn;
 
-use crate::report;
-
-/// Calls `check` once a second, and prints a line when the node loses or regains its readiness, or
+/// Calls `check` once a second, and logs a line when the node loses or regains its readiness, or
 /// when the reason changes. Never ends.
 pub async fn report_readiness<F>(node: NodeId, check: impl Fn() -> F)
 where
@@ -21,14 +20,15 @@ where
         match check().await {
             Ok(()) => {
                 if !std::mem::take(&mut printed).is_empty() {
-                    report(format_args!("{node}: ready"));
+                    // The line ends an outage, so it has the level of the line that began it.
+                    warn!("{node}: ready");
                 }
                 ready_at = Instant::now();
             }
             Err(reason) => {
                 let is_new = !printed.contains(&reason) && printed.len() < REASONS_MAX;
                 if is_new && ready_at.elapsed() >= QUIET_PERIOD {
-                    report(format_args!("{node}: not ready: {reason}"));
+                    warn!("{node}: not ready: {reason}");
                     printed.push(reason);
                 }
             }

@@ -3,14 +3,16 @@
 //! The module `releases` in the tests of each system implements [`Subject`] with the client of that
 //! system. Tests that need a [`Release`] are ignored, because only `cargo xtask compat` builds one.
 
+mod load;
 mod release;
 mod stored;
 mod subject;
 mod upgrade;
 
+pub(crate) use self::load::Load;
 pub use self::release::Release;
 pub use self::stored::Stored;
-use self::subject::{Nodes, insist};
+pub(crate) use self::subject::{Nodes, TIMEOUT_SECONDS, attempt, insist};
 pub use self::subject::{Subject, Target};
 pub use self::upgrade::{upgrade, upgrade_with_pause};
 use crate::{Cluster, Failure, Ports};

@@ -1,5 +1,6 @@
 //! The command line.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,10 +15,9 @@ use quorate_shards::transactions::{Clock, SystemSource, TransactionsConfig};
 pub struct Arguments {
     #[command(flatten)]
     pub(crate) common: quorate_systems::Arguments,
-    /// The address at which the tool `quorate` reaches this node, for backups and recovery. The
-    /// port has no authentication, so keep it private.
-    #[arg(long, value_name = "ADDRESS", requires = "id")]
-    pub(crate) admin: Option<String>,
+    /// Starts a new cluster from a file of `quorate backup`. Pass it to every node, once.
+    #[arg(long, value_name = "FILE", conflicts_with = "join")]
+    pub(crate) restore: Option<PathBuf>,
     /// The source of timestamps. A cluster keeps the one with which it was founded.
     #[arg(long, value_enum, default_value_t = ClockKind::Hybrid)]
     clock: ClockKind,

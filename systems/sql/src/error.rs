@@ -45,6 +45,7 @@ pub(crate) enum Code {
     ForeignKeyViolation,
     Grouping,
     IndeterminateType,
+    InsufficientPrivilege,
     InvalidAuthorization,
     InvalidBinary,
     InvalidColumnReference,
@@ -106,6 +107,7 @@ impl Code {
         Error { code: self, message: message.into(), position: None }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one table of all codes")]
     pub(crate) const fn sqlstate(self) -> &'static str {
         match self {
             Self::ActiveTransaction => "25001",
@@ -135,6 +137,7 @@ impl Code {
             Self::ForeignKeyViolation => "23503",
             Self::Grouping => "42803",
             Self::IndeterminateType => "42P18",
+            Self::InsufficientPrivilege => "42501",
             Self::InvalidAuthorization => "28000",
             Self::InvalidBinary => "22P03",
             Self::InvalidColumnReference => "42P10",

@@ -26,6 +26,8 @@ use crate::protocol::CancelKey;
 
 pub(crate) struct Node {
     pub(crate) id: NodeId,
+    /// Whether administrators need a certificate, which clients of SQL cannot show.
+    pub(crate) requires_tls: bool,
     pub(crate) shards: Shards<Rows>,
     pub(crate) transactions: Transactions,
     pub(crate) retention: Duration,
@@ -51,6 +53,7 @@ impl Node {
     ) -> Self {
         Self {
             id,
+            requires_tls: false,
             retention: options.retention,
             transactions: Transactions::new(shards.clone(), options),
             shards,

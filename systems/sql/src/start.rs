@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use quorate::StopError;
+use quorate::{Config, Host, StopError};
 use quorate_redb::Redb;
 use quorate_shards::Shards;
 use quorate_systems::{Failure, Interrupt, Layout, Site, Spread, System};
-use quorate_systems::{accept, report, say, with_causes};
+use quorate_systems::{accept, check_backup, say, with_causes};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+use tracing::warn;
 
 use crate::node::{Node, remove_dropped_tables, report_readiness, wait_until_usable};
 use crate::{Arguments, demo, session};
@@ -24,7 +25,11 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 }
 
 async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Failure> {
+    if let Some(file) = &arguments.restore {
+        check_backup(file, SYSTEM)?;
+    }
     let mut layout = Layout::open(&arguments.common, SYSTEM)?;
+
     // A signal waits for the starts, which could otherwise recreate a temporary directory.
     let starts = layout.sites.drain(..).map(|site| Running::start(site, arguments));
     let mut nodes = Vec::new();
@@ -35,7 +40,8 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
             Err(failure) => outcome = outcome.and(Err(failure)),
         }
     }
-    let all_shards: Vec<_> = nodes.iter().map(|it| it.node.shards.clone()).collect();
+
+    let hosts: Vec<Host> = nodes.iter().map(|it| it.host.clone()).collect();
     if outcome.is_ok() {
         for running in &nodes {
             say(format_args!("{}  {}", running.node.id, running.address));
@@ -47,37 +53,43 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
             () = interrupt.wait() => {}
         }
     }
-    join_all(all_shards.iter().map(Shards::stop)).await;
+    join_all(hosts.iter().map(Host::stop)).await;
     outcome
 }
 
 /// A node, with the tasks that serve its clients.
 struct Running {
+    host: Host,
     node: Arc<Node>,
     address: SocketAddr,
     tasks: JoinSet<()>,
 }
 
 impl Running {
-    async fn start(mut site: Site, arguments: &Arguments) -> Result<Self, Failure> {
-        if let Some(address) = &arguments.admin {
-            site.serve_tool(address, &arguments.common)?;
+    async fn start(site: Site, arguments: &Arguments) -> Result<Self, Failure> {
+        if let Some(file) = &arguments.restore {
+            site.restore(file)?;
         }
+        let host = site.start_host().await?;
+        let tune = |config: &mut Config| {
+            config.max_range_bytes = arguments.max_range_bytes.unwrap_or(config.max_range_bytes);
+        };
+        let layout = quorate_shards::Layout::ordered();
+        let shards = Shards::on_with(&host, SYSTEM.main_part, layout, Redb::new(), tune).await?;
 
-        let Site { mut config, listener } = site;
-        let address = listener.local_addr()?;
-        let id = config.node;
-        config.max_range_bytes = arguments.max_range_bytes.unwrap_or(config.max_range_bytes);
-        let shards = Shards::start(config, quorate_shards::Layout::ordered(), Redb::new()).await?;
         let options = arguments.transaction_options();
-        let node = Arc::new(Node::new(id, shards, options, arguments.max_memory_bytes()));
+        let mut node = Node::new(host.node(), shards, options, arguments.max_memory_bytes());
+        node.requires_tls = site.requires_tls();
+        let node = Arc::new(node);
+        let listener = site.listener;
+        let address = listener.local_addr()?;
 
         let mut tasks = JoinSet::new();
         tasks.spawn(remove_dropped_tables(Arc::clone(&node)));
         tasks.spawn(report_readiness(Arc::clone(&node)));
         let served = Arc::clone(&node);
         tasks.spawn(accept(listener, move |stream| session::serve(Arc::clone(&served), stream)));
-        Ok(Self { node, address, tasks })
+        Ok(Self { host, node, address, tasks })
     }
 
     /// Waits until the node has stopped by itself, and then closes its connections.
@@ -85,7 +97,7 @@ impl Running {
         let id = self.node.id;
         match self.node.shards.stopped().await {
             Ok(()) => {}
-            Err(StopError::Removed) => report(format_args!("{id}: removed from the cluster")),
+            Err(StopError::Removed) => warn!("{id}: removed from the cluster"),
             Err(error) => return Err(format!("{id}: {}", with_causes(&error)).into()),
         }
         sleep(LAST_ANSWERS).await;
@@ -104,5 +116,10 @@ async fn greet(node: Arc<Node>, address: SocketAddr) -> Result<(), Failure> {
 /// The time that a removed node has to answer the statement that has removed it.
 const LAST_ANSWERS: Duration = Duration::from_millis(200);
 
-const SYSTEM: System =
-    System { name: "mini-sql", port: 5432, authenticates_clients: false, spread: Spread::Ports };
+const SYSTEM: System = System {
+    name: "mini-sql",
+    main_part: "tables",
+    port: 5432,
+    authenticates_clients: false,
+    spread: Spread::Ports,
+};

@@ -55,7 +55,7 @@ async fn a_cluster_keeps_its_data_and_refuses_the_other_clock() {
     let mut cluster = start(1, &[]).await;
     let log = "CREATE TABLE log (n int); INSERT INTO log VALUES (1), (1)";
     connect(&cluster, 1).await.run(log).await;
-    cluster.start(1, &["--clock", "bound"]).unwrap();
+    cluster.start(1, &["--clock", "bound", "--log-level", "error"]).unwrap();
     let refusal = eventually(async || Some(output(&cluster, 1)).filter(|it| it.ends_with('\n')));
     let refusal = refusal.await;
     assert!(refusal.starts_with("error: n1: check --clock") && refusal.contains("`hybrid`"));

@@ -1,6 +1,7 @@
 //! Tests of the program `mini-sql`, as child processes on loopback.
 #![cfg(test)]
 
+mod administration;
 mod catalog;
 mod collection;
 mod copy;

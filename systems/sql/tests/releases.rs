@@ -79,7 +79,7 @@ impl Subject for Sql {
     }
 }
 
-async fn query(target: Target<'_>, text: &str) -> Result<Answer, Failure> {
+pub(crate) async fn query(target: Target<'_>, text: &str) -> Result<Answer, Failure> {
     Ok(Connection::open(target.address).await?.query(text).await?)
 }
 

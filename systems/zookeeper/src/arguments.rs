@@ -1,5 +1,6 @@
 //! The command line.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, value_parser};
@@ -13,6 +14,9 @@ use crate::member::Settings;
 pub struct Arguments {
     #[command(flatten)]
     pub(crate) common: quorate_systems::Arguments,
+    /// Starts a new cluster from a file of `quorate backup`. Pass it to every node, once.
+    #[arg(long, value_name = "FILE", conflicts_with = "join")]
+    pub(crate) restore: Option<PathBuf>,
     /// The tickTime of ZooKeeper. The timeout of a session is between 2 and 20 ticks.
     #[arg(long, value_name = "MS", default_value_t = 2000)]
     #[arg(value_parser = value_parser!(u32).range(50..=3_600_000))]

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
-use quorate::{Commands, Config, Node, NodeId};
+use quorate::{Commands, Config, Host, Node, NodeId};
 use quorate_coordination::Expiry;
 use quorate_core::{Instant, Timer as _};
 use quorate_systems::{Failure, report_readiness};
@@ -23,8 +23,7 @@ pub(crate) struct Member {
     pub(crate) id: NodeId,
     /// The address for clients.
     pub(crate) address: SocketAddr,
-    /// Whether the cluster has no other node.
-    pub(crate) is_alone: bool,
+    pub(crate) host: Host,
     pub(crate) node: Node<State>,
     pub(crate) settings: Settings,
     server: Mutex<Server>,
@@ -57,24 +56,27 @@ impl Settings {
 impl Member {
     /// Starts the node, and adds the background work of the member to `tasks`.
     pub(crate) async fn start(
-        mut config: Config,
+        host: Host,
         address: SocketAddr,
         settings: Settings,
         tasks: &mut JoinSet<()>,
     ) -> Result<Arc<Self>, Failure> {
-        config.max_command_bytes = COMMAND_BYTES_MAX;
-        config.election_timeout = settings.election_timeout()..2 * settings.election_timeout();
-        config.heartbeat_interval = HEARTBEAT_INTERVAL;
+        let tune = |config: &mut Config| {
+            config.max_command_bytes = COMMAND_BYTES_MAX;
+            config.election_timeout = settings.election_timeout()..2 * settings.election_timeout();
+            config.heartbeat_interval = HEARTBEAT_INTERVAL;
+        };
         let member = Arc::new(Self {
-            id: config.node,
+            id: host.node(),
             address,
-            is_alone: config.peers.len() == 1,
+            node: Node::on_with(&host, PART, tune).await?,
+            host,
             settings,
             server: Mutex::new(Server::new(getrandom::u64().map_err(|it| it.to_string())?)),
             timer: TokioTimer::new(),
             has_full_disk: AtomicBool::new(false),
-            node: Node::start(config).await?,
         });
+
         let expiry = Expiry::new(|state: &State| &state.sessions, Command::Expire);
         tasks.spawn(expiry.restart_at_elections().run(member.node.clone()));
         tasks.spawn(Arc::clone(&member).follow_log());
@@ -97,20 +99,31 @@ impl Member {
 
     /// Returns whether a client should connect here. Otherwise it tries the next server.
     pub(crate) fn is_serving(&self) -> bool {
-        self.node.summary().leader.is_some()
-            && !self.has_full_disk.load(Ordering::Relaxed)
-            && self.server().is_serving()
+        self.obstacle().is_none()
     }
 
     /// Returns why clients are not served. Renewals are writes, so a full disk is a reason.
-    pub(crate) async fn check_readiness(&self) -> Result<(), String> {
+    pub(crate) fn obstacle(&self) -> Option<&'static str> {
+        if self.node.summary().leader.is_none() {
+            Some("there is no leader")
+        } else if self.has_full_disk.load(Ordering::Relaxed) {
+            Some("the disk is full")
+        } else if self.server().is_serving() {
+            None
+        } else {
+            Some("the server catches up")
+        }
+    }
+
+    async fn check_readiness(&self) -> Result<(), String> {
         let has_full_disk = self.node.status().await.is_ok_and(|status| status.is_disk_full);
         self.has_full_disk.store(has_full_disk, Ordering::Relaxed);
+
         let health = self.node.health().await;
-        if health.is_ready && self.is_serving() {
-            return Ok(());
+        if !health.is_ready {
+            return Err(health.reason.unwrap_or_default());
         }
-        Err(health.reason.unwrap_or_else(|| "the server catches up".to_owned()))
+        self.obstacle().map_or(Ok(()), |obstacle| Err(obstacle.to_owned()))
     }
 
     async fn follow_log(self: Arc<Self>) {
@@ -188,6 +201,8 @@ impl Member {
         }
     }
 }
+
+pub(crate) const PART: &str = "tree";
 
 /// See `server/commands.rs`.
 const COMMAND_BYTES_MAX: usize = 2 << 20;

@@ -1,17 +1,22 @@
 //! Starts the members of this process, and stops them.
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
+use quorate::StopError;
+use quorate::quorate_host::CustomPart;
 use quorate_systems::{Failure, Interrupt, Layout, Site, Spread, System};
-use quorate_systems::{accept, say, serve_probes, with_causes};
+use quorate_systems::{accept, check_backup, say, with_causes};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+use tracing::warn;
 
-use crate::http::Probed;
-use crate::member::Member;
+use crate::member::{Member, PART};
+use crate::sessions_part::SessionsPart;
 use crate::{Arguments, demo, socket};
 
 /// Runs the program until it is interrupted, or a member fails.
@@ -21,10 +26,11 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 }
 
 async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Failure> {
-    if arguments.common.join {
-        return Err("--join is not supported: the servers of a cluster are fixed".into());
+    if let Some(file) = &arguments.restore {
+        check_backup(file, SYSTEM)?;
     }
     let mut layout = Layout::open(&arguments.common, SYSTEM)?;
+
     let mut tasks = JoinSet::new();
     let mut members = Vec::new();
     let running = async {
@@ -33,34 +39,37 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
         }
         let endings = try_join_all(members.iter().map(|member| wait_for_end(member)));
         tokio::select! {
-            ended = async { tokio::try_join!(endings, greet(&members)).map(drop) } => ended,
+            ended = endings => ended.map(drop),
+            never = greet(&members) => match never {},
             () = interrupt.wait() => Ok(()),
         }
     };
     let result = running.await;
     // The ports stay open meanwhile, so that open requests get their answers.
-    join_all(members.iter().map(|member| member.node.stop())).await;
+    join_all(members.iter().map(|member| member.host.stop())).await;
     result
 }
 
 async fn start_member(
-    mut site: Site,
+    site: Site,
     arguments: &Arguments,
     tasks: &mut JoinSet<()>,
 ) -> Result<Arc<Member>, Failure> {
-    let http_port = site.take_http_port()?;
-    let Site { config, listener } = site;
-    let member = Member::start(config, listener.local_addr()?, arguments.settings(), tasks).await?;
-    if let Some(port) = http_port {
-        tasks.spawn(serve_probes(port, Probed(Arc::clone(&member))));
+    if let Some(file) = &arguments.restore {
+        site.restore(file)?;
     }
+    let host = site.start_host().await?;
+    let Site { listener, .. } = site;
+    let member = Member::start(host, listener.local_addr()?, arguments.settings(), tasks).await?;
+    CustomPart::on(&member.host, "sessions", SessionsPart(Arc::clone(&member))).await?;
+
     let served = Arc::clone(&member);
     tasks.spawn(accept(listener, move |stream| socket::serve(Arc::clone(&served), stream)));
     Ok(member)
 }
 
 /// Prints the addresses, and the first command when it would work.
-async fn greet(members: &[Arc<Member>]) -> Result<(), Failure> {
+async fn greet(members: &[Arc<Member>]) -> Infallible {
     for member in members {
         say(format_args!("{}  {}", member.id, member.address));
     }
@@ -69,16 +78,22 @@ async fn greet(members: &[Arc<Member>]) -> Result<(), Failure> {
     }
     let addresses: Vec<_> = members.iter().map(|member| member.address.to_string()).collect();
     say(format_args!("try: zkCli.sh -server {} create /greeting hello", addresses.join(",")));
-    Ok(())
+    pending().await
 }
 
 async fn wait_for_end(member: &Member) -> Result<(), Failure> {
-    let ended = member.node.stopped().await;
-    Ok(ended.map_err(|error| format!("{}: {}", member.id, with_causes(&error)))?)
+    let id = member.id;
+    match member.node.stopped().await {
+        Ok(()) => {}
+        Err(StopError::Removed) => warn!("{id}: removed from the cluster"),
+        Err(error) => return Err(format!("{id}: {}", with_causes(&error)).into()),
+    }
+    Ok(())
 }
 
 const SYSTEM: System = System {
     name: "mini-zookeeper",
+    main_part: PART,
     port: 2181,
     authenticates_clients: false,
     spread: Spread::Ports,

@@ -39,8 +39,9 @@ impl Facts {
         if !member.is_serving() {
             return None;
         }
-        let mode = match member.node.summary().leader {
-            _ if member.is_alone => "standalone",
+        let status = member.node.status().await.ok()?;
+        let mode = match status.raft.leader {
+            _ if status.membership.nodes().count() == 1 => "standalone",
             Some(leader) if leader == member.id => "leader",
             _ => "follower",
         };

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
 
 mod access;
+mod administration;
 mod faults;
 mod kit;
 mod limits;

@@ -30,7 +30,7 @@ fn zookeeper_records_missing_directories() {
     releases::record::<Ensemble>(&Release::from_environment().unwrap()).unwrap();
 }
 
-struct Ensemble;
+pub(crate) struct Ensemble;
 
 impl Subject for Ensemble {
     const PROGRAM: &str = crate::kit::PROGRAM;

@@ -134,6 +134,14 @@ impl Metadata {
         self.removed.contains(&id) || self.phase(id) == Some(Phase::Dead)
     }
 
+    /// Returns whether the removal of `id`, which has begun, is complete. Fails if it was canceled.
+    pub(crate) fn has_left(&self, id: NodeId) -> Result<bool> {
+        if self.phase(id) == Some(Phase::Normal) {
+            return Err(invalid(format!("the decommission of {id} was canceled")));
+        }
+        Ok(self.removed.contains(&id) && !self.departing.contains(&id))
+    }
+
     /// Refuses the id or the address of another node.
     pub(crate) fn check_identity(&self, applicant: &Applicant) -> Result<()> {
         let Applicant { id, addresses, replaces } = applicant;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use quorate_core::NodeId;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use super::{Node, list};
+use super::{Node, RETRY_PAUSE, list};
 use crate::admin::{CONNECTING_MAX, MAGIC, Overview, REQUEST_BYTES_MAX, Request, receive, send};
 use crate::connection;
 use crate::consensus::RECOVERY;
@@ -26,6 +26,26 @@ pub(super) async fn serve(node: Arc<Node>, mut stream: TcpStream) {
 }
 
 impl Node {
+    /// `quorate remove`: decommissions a node that runs, or removes a dead one without losing rows.
+    /// Returns once the node has left.
+    pub(crate) async fn remove(&self, id: NodeId) -> Result<()> {
+        self.wait_until_serving().await?;
+        self.greet_peers().await;
+        if !self.metadata()?.is_gone(id) {
+            let request = if self.is_up(id) {
+                Request::Decommission(id)
+            } else {
+                Request::Remove(Removal { id, accepts_loss: false })
+            };
+            self.answer_tool(request).await?;
+        }
+
+        while !self.metadata()?.has_left(id)? {
+            sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
+    }
+
     /// Refuses to give up a node that runs, or whose rows a rebuilding node still needs.
     pub(super) fn check_removal(&self, metadata: &Metadata, removal: Removal) -> Result<()> {
         let id = removal.id;
@@ -50,10 +70,9 @@ impl Node {
         Ok(())
     }
 
-    async fn serve_tool(&self, stream: &mut TcpStream) -> std::io::Result<()> {
-        let _magic = stream.read_u8().await?;
-        let request = timeout(CONNECTING_MAX, receive(stream, REQUEST_BYTES_MAX)).await??;
-        let response = self.administer(request).await.map_err(|error| match error {
+    /// Answers a caller that may change the ring.
+    pub(super) async fn answer_tool(&self, request: Request) -> Result<Overview> {
+        self.administer(request).await.map_err(|error| match error {
             Error::Unavailable(Shortfall { needed, found, .. }) => Error::Overloaded(format!(
                 "the change needs a majority of {needed} nodes, and {found} are up; {RECOVERY}"
             )),
@@ -61,7 +80,28 @@ impl Node {
                 Error::Overloaded(format!("{problem}; {RECOVERY}"))
             }
             other => other,
-        });
+        })
+    }
+
+    async fn serve_tool(&self, stream: &mut TcpStream) -> std::io::Result<()> {
+        let _magic = stream.read_u8().await?;
+        let request = timeout(CONNECTING_MAX, receive(stream, REQUEST_BYTES_MAX)).await??;
+        let response = match request {
+            Request::Locate => {
+                let address: Result<&str> = Ok(&self.own.addresses.peers);
+                return timeout(CONNECTING_MAX, send(stream, &address)).await?;
+            }
+            // Any client can read the same from the system tables.
+            Request::Status => self.answer_tool(request).await,
+            _ if self.requires_tls => {
+                let caller = stream.peer_addr()?;
+                self.report(format_args!(
+                    "refused to change the ring for {caller}, which has no certificate"
+                ));
+                Err(invalid(NEEDS_CERTIFICATE))
+            }
+            _ => self.answer_tool(request).await,
+        };
         timeout(CONNECTING_MAX, send(stream, &response)).await?
     }
 
@@ -74,6 +114,7 @@ impl Node {
 
         match request {
             Request::Status => {}
+            Request::Locate => return Err(invalid("this is the peer port already")),
             Request::Introduce { cluster_name, applicant } => {
                 self.check_applicant(&cluster_name, &applicant)?;
             }
@@ -129,3 +170,6 @@ impl Node {
         metadata.decommission(id)
     }
 }
+
+const NEEDS_CERTIFICATE: &str = "with TLS, a change of the ring needs the certificate of a node or \
+    an administrator: pass --tls-dir and --tls-domain, or use `quorate remove`";

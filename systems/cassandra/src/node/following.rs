@@ -144,26 +144,12 @@ impl Node {
         self.update_links();
 
         if former.as_ref().is_none_or(|it| it.metadata.members != view.metadata.members) {
-            self.update_seeds();
             self.announce_ring(former.as_ref().map(|it| &*it.metadata), &view.metadata);
         }
         for notice in former.iter().flat_map(|it| view.catalog.changes_since(&it.catalog)) {
             self.announce(Event::Schema(notice));
         }
         Ok(())
-    }
-
-    /// Lets gossip find the members after a restart, also if all founders have left.
-    pub(super) fn update_seeds(&self) {
-        let Ok(metadata) = self.metadata() else { return };
-        let given = self.consensus.config.peers.iter();
-        let stored = metadata.members.iter().map(|(id, member)| (id, &member.addresses.peers));
-        let others =
-            given.chain(stored).filter(|(id, _)| **id != self.id && !metadata.is_gone(**id));
-        let seeds: BTreeSet<&str> = others.map(|(_, address)| address.as_str()).collect();
-        if let Err(error) = self.gossip.set_seeds(&Vec::from_iter(seeds).join(",")) {
-            self.report(format_args!("gossip cannot use the address of a member: {error}"));
-        }
     }
 
     fn has_newer_metadata(&self, id: NodeId) -> bool {
@@ -197,7 +183,7 @@ impl Node {
 
         // Removals come first, because a replacement may have the address of its dead node.
         for &(id, address) in before.difference(&after) {
-            self.report(format_args!("{id} at {address} has left the ring"));
+            self.inform(format_args!("{id} at {address} has left the ring"));
             // The Python driver keeps its old token map if a node reports its own removal. It
             // rebuilds the map if it reconnects and then misses that node.
             if id != self.id {
@@ -206,7 +192,7 @@ impl Node {
         }
         for &(id, address) in after.difference(&before) {
             if former.is_some() {
-                self.report(format_args!("{id} at {address} has joined the ring"));
+                self.inform(format_args!("{id} at {address} has joined the ring"));
             }
             let is_discoverable = address.port() == self.address.port() && address != self.address;
             if id != self.id && !is_discoverable {

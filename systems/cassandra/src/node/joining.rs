@@ -77,4 +77,4 @@ impl Node {
     }
 }
 
-const PORTS: &str = "check --peers, whose ports need TCP and UDP, and --forward-port";
+const PORTS: &str = "check --peers, and with TLS the certificates";

@@ -1,9 +1,11 @@
-//! The other nodes: gossip finds their ports, and a phi-accrual detector judges their heartbeats.
+//! The other nodes: heartbeats find them, and a phi-accrual detector judges their answers.
+//!
+//! A node calls the addresses in `--peers`, in the metadata and in Raft. It also calls back every
+//! node of its cluster that calls it, so that joining, moved and removed nodes are heard too.
 //!
 //! Liveness is advice: no quorum depends on it.
 
-use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -14,15 +16,18 @@ use quorate_transport::{Tokio, rpc};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Node, TICK};
-use crate::call::{Call, Card, Contact, Miss, Outcome};
+use crate::call::{Call, Card, Heartbeat, Miss, Outcome};
+use crate::message::tune_calls;
 use crate::metadata::{Metadata, Phase};
-use crate::packed::unpack;
 use crate::protocol::Event;
 
 /// One run of another node, which need not be a member.
 pub(super) struct Peer {
-    run: u64,
-    forward_address: SocketAddr,
+    /// `None` until the node has called or answered.
+    pub(super) run: Option<u64>,
+    address: String,
+    /// The time of its last heartbeat to this node.
+    called_at: Option<Instant>,
     pub(super) client: rpc::Client,
     card: Option<Card>,
     detector: FailureDetector,
@@ -89,7 +94,7 @@ impl Node {
         let mut due_at = Instant::now();
         let mut sent_sequence = 0;
         loop {
-            self.read_gossip();
+            self.refresh_peers();
             self.update_links();
 
             let sequence = self.own_card().sequence;
@@ -99,7 +104,7 @@ impl Node {
                 sent_sequence = sequence;
             }
             for (id, peer) in self.peers.read().iter() {
-                let is_new = peer.detector.suspect_at().is_none();
+                let is_new = peer.run.is_some() && peer.detector.suspect_at().is_none();
                 if is_due || is_new {
                     calls.push(self.exchange_cards(*id));
                 }
@@ -128,7 +133,7 @@ impl Node {
                     have_failed.insert(id);
                     self.report(format_args!("{id} is down"));
                 } else if have_failed.contains(&id) {
-                    self.report(format_args!("{id} is up"));
+                    self.inform(format_args!("{id} is up"));
                 }
                 if member.phase.is_in_ring() {
                     self.announce(Event::Status { address: member.addresses.clients, is_up });
@@ -140,8 +145,25 @@ impl Node {
 
     /// Returns the card of `id`. Only answers count as heartbeats, as they prove both directions.
     pub(super) async fn exchange_cards(&self, id: NodeId) -> Outcome<Card> {
-        let call = Call::Heartbeat(Box::new(self.own_card()));
+        let heartbeat = Heartbeat {
+            to: id,
+            cluster: self.identity.key(),
+            address: self.own.addresses.peers.clone(),
+            card: self.own_card(),
+        };
+        let former_run = self.peers.read().get(&id).and_then(|peer| peer.run);
+        let call = Call::Heartbeat(Box::new(heartbeat));
         let card: Card = self.call_peer(id, call, self.acceptable_pause()).await?;
+
+        // If the run has changed during the call, this answer may come from the older process.
+        if let Some(peer) = self.peers.write().get_mut(&id)
+            && peer.run == former_run
+            && peer.run != Some(card.run)
+        {
+            self.links.tcp.remove_peer(id);
+            *peer = self.new_peer(&peer.address, Some(card.run));
+        }
+
         self.note_card(id, card.clone())?;
         if let Some(peer) = self.peers.write().get_mut(&id) {
             peer.detector.heartbeat(Tokio.now());
@@ -150,10 +172,37 @@ impl Node {
         Ok(card)
     }
 
-    /// Fails for a run that gossip has not shown yet, because the link of the former one may exist.
+    /// Makes the sender of `heartbeat` a peer, in place of its former run.
+    pub(super) fn note_caller(&self, id: NodeId, heartbeat: &Heartbeat) -> Outcome<()> {
+        if id == self.id || heartbeat.to != self.id || heartbeat.cluster != self.identity.key() {
+            return Err(Miss::Absent);
+        }
+
+        let run = Some(heartbeat.card.run);
+        let mut peers = self.peers.write();
+        match peers.get(&id) {
+            // The usual case: this run is known.
+            Some(peer) if peer.run == run => {}
+            // A second process with this id must not displace one that answers.
+            Some(peer) if peer.is_heard && peer.address != heartbeat.address => {
+                return Err(Miss::Absent);
+            }
+            _ => {
+                self.links.tcp.remove_peer(id);
+                peers.insert(id, self.new_peer(&heartbeat.address, run));
+            }
+        }
+        if let Some(peer) = peers.get_mut(&id) {
+            peer.called_at = Some(Instant::now());
+        }
+        Ok(())
+    }
+
+    /// Fails for an unknown run, because the link of the former one may exist.
     pub(super) fn note_card(&self, id: NodeId, card: Card) -> Outcome<()> {
         let mut peers = self.peers.write();
-        let peer = peers.get_mut(&id).filter(|peer| peer.run == card.run).ok_or(Miss::Absent)?;
+        let peer =
+            peers.get_mut(&id).filter(|peer| peer.run == Some(card.run)).ok_or(Miss::Absent)?;
         if peer.card.as_ref().is_none_or(|known| card.sequence > known.sequence) {
             peer.card = Some(card);
         }
@@ -186,7 +235,9 @@ impl Node {
 
             let may_link = is_member(self.id) && is_member(id) && !peer.has_conflict;
             if may_link && !peer.is_linked {
-                self.links.tcp.set_peer(id, peer.forward_address);
+                // Not through the host, which would prefer the address in Raft. After a change of
+                // address, Raft gets the new one only once this link works.
+                self.links.tcp.set_peer(id, &peer.address);
             } else if !may_link && peer.is_linked {
                 self.links.tcp.remove_peer(id);
             }
@@ -199,30 +250,47 @@ impl Node {
         self.options.gossip_interval * TOLERATED_HEARTBEATS
     }
 
-    fn read_gossip(&self) {
-        let members = self.gossip.members();
-        let mut peers = self.peers.write();
-        for member in members.iter().filter(|member| member.node != self.id) {
-            let Some(contact) = unpack::<Contact>(&member.metadata) else { continue };
-            if peers.get(&member.node).is_none_or(|peer| peer.run != contact.run) {
-                self.links.tcp.remove_peer(member.node);
-                let address = SocketAddr::new(member.address.ip(), contact.forward_port);
-                peers.insert(member.node, self.new_peer(address, contact.run));
-            }
-        }
-
+    /// Updates the verdicts of the detectors, and the nodes that get heartbeats.
+    fn refresh_peers(&self) {
+        let known = self.known_addresses();
         let now = Tokio.now();
+        let mut peers = self.peers.write();
         peers.retain(|id, peer| {
             peer.is_heard &= peer.detector.is_available(now);
-            let stays = peer.is_heard || members.iter().any(|member| member.node == *id);
+            let has_called =
+                peer.called_at.is_some_and(|at| at.elapsed() < self.acceptable_pause());
+            let stays = peer.is_heard || has_called || known.get(id) == Some(&peer.address);
             if !stays {
                 self.links.tcp.remove_peer(*id);
             }
             stays
         });
+
+        for (id, address) in known {
+            peers.entry(id).or_insert_with(|| self.new_peer(&address, None));
+        }
     }
 
-    fn new_peer(&self, forward_address: SocketAddr, run: u64) -> Peer {
+    /// Returns the nodes to call even if they are silent. `--peers` overrides stored addresses.
+    fn known_addresses(&self) -> BTreeMap<NodeId, String> {
+        let metadata = self.metadata().ok();
+        let mut known = self.consensus.config.peers.clone();
+        for (id, member) in metadata.iter().flat_map(|it| &it.members) {
+            known.entry(*id).or_insert_with(|| member.addresses.peers.clone());
+        }
+        if let Some(metadata) = metadata {
+            known.retain(|id, _| !metadata.is_gone(*id));
+        }
+
+        // A node that has left the ring may still vote.
+        for (id, address) in self.consensus.addresses() {
+            known.entry(id).or_insert(address);
+        }
+        known.remove(&self.id);
+        known
+    }
+
+    fn new_peer(&self, address: &str, run: Option<u64>) -> Peer {
         let settings = PhiAccrual {
             first_estimate: self.options.gossip_interval,
             acceptable_pause: self.acceptable_pause(),
@@ -230,8 +298,9 @@ impl Node {
         };
         Peer {
             run,
-            forward_address,
-            client: rpc::Client::with_config(self.dialer.clone(), forward_address, rpc_config(run)),
+            address: address.to_owned(),
+            called_at: None,
+            client: self.part.client(address, tune_calls),
             card: None,
             detector: FailureDetector::phi(settings).expect("the interval is at most an hour"),
             is_heard: false,
@@ -241,20 +310,5 @@ impl Node {
     }
 }
 
-pub(super) fn rpc_config(run: u64) -> rpc::Config {
-    let mut config = rpc::Config::default();
-    config.cluster = run;
-    config.max_body_bytes = CALL_BYTES_MAX;
-    config.max_requests = CALLS_MAX;
-    config.max_backoff = REDIAL_PAUSE_MAX;
-    config
-}
-
-pub(super) const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(200);
-
 /// 3 s by default, which covers the pauses of a busy machine.
 const TOLERATED_HEARTBEATS: u32 = 12;
-
-/// Room for the largest write.
-const CALL_BYTES_MAX: usize = 32 << 20;
-const CALLS_MAX: usize = 8192;

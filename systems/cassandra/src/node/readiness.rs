@@ -100,7 +100,7 @@ impl Node {
                 self.report(problem);
             }
             if problems.is_empty() && !reported.is_empty() {
-                self.report("all stores are ready");
+                self.inform("all stores are ready");
             }
             reported = problems;
         }

@@ -99,7 +99,7 @@ impl Node {
         }
     }
 
-    /// Requests are hedged, because a replica may hang for seconds before gossip reports it.
+    /// Requests are hedged, because a replica may hang for seconds before it counts as down.
     async fn try_replicas(
         &self,
         route: &Route,

@@ -3,80 +3,95 @@
 //! | port | carries |
 //! |---|---|
 //! | `--listen` | drivers, tools, and the first request of a joining node |
-//! | `--peers` | Raft over TCP, and gossip over UDP |
-//! | `--forward-port` | the messages of the store, forwarded requests, and heartbeats |
+//! | `--peers` | the parts `catalog` (Raft) and `rows` (the store, calls and heartbeats) |
 
-use std::collections::BTreeMap;
 use std::future::pending;
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
-use quorate_core::NodeId;
-use quorate_membership::Cluster;
+use quorate::quorate_host::CustomPart;
+use quorate::{Config, Host};
 use quorate_partitioning::CassandraMurmur3;
-use quorate_systems::{Buffers, Failure, Site, accept, serve_probes, with_causes};
+use quorate_systems::{Buffers, Failure, Site, accept, start_host, with_causes};
 use quorate_transport::rpc;
-use quorate_transport::tcp::{self, Tcp};
+use quorate_transport::tcp::Tcp;
 use tokio::sync::{Semaphore, broadcast, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, timeout};
 
 use super::following::View;
 use super::lost_writes::LostWrites;
-use super::peers::{REDIAL_PAUSE_MAX, rpc_config};
 use super::{Node, administration};
 use crate::arguments::Options;
-use crate::call::{Card, Contact};
-use crate::clock::next_timestamp;
+use crate::call::Card;
 use crate::consensus::{Consensus, raft_config};
-use crate::directory::Identity;
+use crate::directory::{Identity, ROWS};
 use crate::faults::{self, Links};
-use crate::forward_port::ForwardPort;
-use crate::http::Probed;
+use crate::message::{REDIAL_PAUSE_MAX, tune_calls};
 use crate::origin::Origin;
-use crate::packed::pack;
 use crate::replica::{Opened, store_config};
+use crate::rows_part::RowsPart;
 use crate::uuid::random;
 
 pub(crate) struct Running {
     pub(crate) node: Arc<Node>,
     tasks: JoinSet<Result<(), Failure>>,
     forwarding: rpc::Server,
+    host: Host,
+}
+
+/// The parts of a node, with their logs open.
+struct Parts {
+    rows: CustomPart,
+    store: Opened,
+    consensus: Consensus,
 }
 
 impl Running {
     pub(crate) async fn start(
-        mut site: Site,
+        site: Site,
         origin: Origin,
         options: Options,
     ) -> Result<Self, Failure> {
-        let http_port = site.take_http_port()?;
-        let store = open_store(&site, &origin.identity, &options).await?;
-        let address = SocketAddr::new(site.peer_address()?.ip(), options.forward_port.unwrap_or(0));
-        let (port, routing) = ForwardPort::open(address)
-            .map_err(|error| format!("cannot listen at {address}: {error}"))?;
+        let raft = raft_config(&site.config, &options, origin.metadata.as_deref());
+        let host = start_host(site.host_config(&raft)).await?;
+        let started = Self::start_on(&host, site, origin, options, raft).await;
+        if started.is_err() {
+            host.stop().await;
+        }
+        started
+    }
 
-        let node = Arc::new(assemble(&site, origin, options, &store, &port).await?);
-        node.update_seeds();
-        let forwarding = listen_for_calls(Arc::clone(&node), port)?;
+    async fn start_on(
+        host: &Host,
+        site: Site,
+        origin: Origin,
+        options: Options,
+        raft: Config,
+    ) -> Result<Self, Failure> {
+        // `rows` comes first, because without it the host would let `quorate add` change Raft.
+        let operated = Arc::default();
+        let parts = Parts {
+            rows: CustomPart::on(host, ROWS, RowsPart(Arc::clone(&operated))).await?,
+            store: open_store(&site, &origin.identity, &options).await?,
+            consensus: Consensus::start(host, raft).await?,
+        };
+        let (node, store) = assemble(&site, origin, options, parts)?;
+        let node = Arc::clone(operated.get_or_init(|| Arc::new(node)));
+        let forwarding = listen_for_calls(&node);
 
         let mut tasks = JoinSet::new();
         if node.options.faults {
             tasks.spawn(faults::follow_files(Arc::clone(&node), site.config.data));
         }
         tasks.spawn(store.run(node.links.clone()));
-        tasks.spawn(routing.map(Ok));
         tasks.spawn(maintain(Arc::clone(&node)));
-        if let Some(port) = http_port {
-            tasks.spawn(serve_probes(port, Probed(Arc::clone(&node))).map(Ok));
-        }
         let shared = Arc::clone(&node);
         let serve = move |stream| administration::serve(Arc::clone(&shared), stream);
         tasks.spawn(accept(site.listener, serve).map(Ok));
-        Ok(Self { node, tasks, forwarding })
+        Ok(Self { node, tasks, forwarding, host: host.clone() })
     }
 
     /// Waits until the node has left its cluster, or has failed.
@@ -94,8 +109,7 @@ impl Running {
         drop(self.forwarding);
         self.tasks.shutdown().await;
         self.node.links.tcp.close();
-        let raft = self.node.consensus.raft();
-        let closing = async { tokio::join!(self.node.replica.close(), raft.stop()) };
+        let closing = async { tokio::join!(self.node.replica.close(), self.host.stop()) };
         // A disk that hangs must not keep the process from ending.
         _ = timeout(CLOSING_MAX, closing).await;
     }
@@ -145,24 +159,23 @@ async fn open_store(
     spawn_blocking(move || Opened::new(&data, config, &options)).await?
 }
 
-async fn assemble(
+/// Also returns the store, which has yet to run.
+fn assemble(
     site: &Site,
     origin: Origin,
     options: Options,
-    store: &Opened,
-    port: &ForwardPort,
-) -> Result<Node, Failure> {
+    parts: Parts,
+) -> Result<(Node, Opened), Failure> {
     let Origin { identity, own, metadata } = origin;
-    let contact = Contact { forward_port: port.address.port(), run: random() };
-    let config = raft_config(&site.config, &options, metadata.as_deref());
-    Ok(Node {
+    let Parts { rows, store, consensus } = parts;
+    let run = random();
+    let node = Node {
         id: own.id,
         address: own.addresses.clients,
         replica: Arc::clone(&store.replica),
         lost_writes: LostWrites::load(&site.config.data)?,
-        consensus: Consensus::start(config).await?,
-        links: Links::new(connect(own.id, &identity, port)?),
-        gossip: join_gossip(site, &options, &identity, contact)?,
+        consensus,
+        links: Links::new(connect(&rows, &identity)?),
         options,
         events: broadcast::Sender::new(EVENTS_MAX),
         prepared: Mutex::default(),
@@ -172,8 +185,10 @@ async fn assemble(
         data: site.config.data.clone(),
         identity,
         own,
-        dialer: port.calls.clone(),
-        card: Mutex::new(Card { run: contact.run, ..Card::default() }),
+        part: rows,
+        requires_tls: site.requires_tls(),
+        run,
+        card: Mutex::new(Card { run, ..Card::default() }),
         peers: RwLock::default(),
         view: RwLock::new(metadata.map(View::new)),
         saved_version: tokio::sync::Mutex::default(),
@@ -182,38 +197,24 @@ async fn assemble(
         founder: OnceLock::new(),
         obstacle: Mutex::default(),
         is_serving: watch::Sender::new(false),
-    })
-}
-
-fn connect(id: NodeId, identity: &Identity, port: &ForwardPort) -> Result<Tcp, Failure> {
-    let epoch = (next_timestamp().unsigned_abs() / 1000) << 16;
-    let mut config = tcp::Config::new(id, port.address, BTreeMap::new(), epoch);
-    config.cluster = CassandraMurmur3::token(&identity.key().0).cast_unsigned();
-    config.max_backoff = REDIAL_PAUSE_MAX;
-    Ok(Tcp::start(port.store.clone(), config)?)
-}
-
-fn listen_for_calls(node: Arc<Node>, port: ForwardPort) -> Result<rpc::Server, Failure> {
-    let config = rpc_config(node.own_card().run);
-    let service = move |request: rpc::Request| {
-        let node = Arc::clone(&node);
-        async move { node.answer_peer(request.body).await }
     };
-    Ok(rpc::Server::with_config(port.calls, port.address, service, config)?)
+    Ok((node, store))
 }
 
-fn join_gossip(
-    site: &Site,
-    options: &Options,
-    identity: &Identity,
-    contact: Contact,
-) -> Result<Cluster, Failure> {
-    let mut config = quorate_membership::Config::new(site.config.node, site.peer_address()?);
-    config.key = identity.key().0;
-    config.metadata = pack(&contact);
-    config.probe_interval = options.gossip_interval;
-    let seeds: Vec<&str> = site.config.peers.values().map(String::as_str).collect();
-    Ok(Cluster::start(config, &seeds.join(","))?)
+fn connect(rows: &CustomPart, identity: &Identity) -> Result<Tcp, Failure> {
+    Ok(rows.start_tcp(|config| {
+        config.cluster = CassandraMurmur3::token(&identity.key().0).cast_unsigned();
+        config.max_backoff = REDIAL_PAUSE_MAX;
+    })?)
+}
+
+fn listen_for_calls(node: &Arc<Node>) -> rpc::Server {
+    let shared = Arc::clone(node);
+    let service = move |request: rpc::Request| {
+        let node = Arc::clone(&shared);
+        async move { node.answer(request.body).await }
+    };
+    node.part.serve(service, tune_calls)
 }
 
 /// A driver that lags by more events loses its connection, and reads everything again.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_core::{NodeId, Storage as _, Timer as _, Transport};
 use quorate_replication::Copies;
 use quorate_replication::leaderless::{Condition, Config, Layout, Record, Scan, Store};
-use quorate_systems::{Failure, report, with_causes};
+use quorate_systems::{Failure, with_causes};
 use quorate_transport::{Host, Tokio, drive};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -131,10 +131,10 @@ impl Replica {
             if let Ok((status, stats)) = self.measure().await {
                 if stats.rollbacks > rollbacks {
                     rollbacks = stats.rollbacks;
-                    report(format_args!(
+                    tracing::warn!(
                         "{}: the directory is an old copy, so the other replicas rebuild it",
                         self.log.path.display()
-                    ));
+                    );
                 }
                 if status.condition == Condition::Outdated {
                     return format!("the directory is an old copy: {REMEDY}").into();

@@ -13,7 +13,7 @@ use quorate_replication::quorate_wal::data_dir::{Contents, DataDir, OnRollback, 
 use quorate_replication::quorate_wal::{
     Config, Directory, IoThread, OpenError, Preallocate, RecordStore,
 };
-use quorate_systems::{Failure, Guarded, report, with_causes};
+use quorate_systems::{Failure, Guarded, with_causes};
 
 use crate::arguments::Options;
 
@@ -54,7 +54,7 @@ impl Log {
             salvaged = files.salvage(&config)?;
         }
         if let Some(salvaged) = salvaged {
-            report(salvaged);
+            tracing::warn!("{salvaged}");
         }
 
         let records = if options.accept_lost_records {

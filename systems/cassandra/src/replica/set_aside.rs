@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use quorate_replication::quorate_wal::data_dir::DataDir;
-use quorate_systems::report;
 use tokio::task::spawn_blocking;
 
 use super::Replica;
@@ -26,11 +25,11 @@ impl Replica {
         let directory = self.log.path.clone();
         let copy = partitions.clone();
         let Ok(Ok(file)) = spawn_blocking(move || write(&directory, &copy)).await else { return };
-        report(format_args!(
+        tracing::warn!(
             "{} has {count} partitions of the old copy that no other replica has: they were \
              deleted since, or never replicated",
             file.display()
-        ));
+        );
 
         _ = self.handle.with(move |store, _, _| {
             // A further repair may have set more aside meanwhile.

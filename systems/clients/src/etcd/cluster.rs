@@ -35,6 +35,8 @@ pub(super) struct Cluster<'a> {
 pub(super) struct Setup<'a> {
     pub(super) installer: &'a Installer,
     pub(super) mini_etcd: &'a Path,
+    /// The program `quorate`.
+    pub(super) tool: &'a Path,
     /// The directory with `etcd` and `etcdctl` 3.5.
     pub(super) original: &'a Path,
     pub(super) server: Server,

@@ -26,17 +26,21 @@ impl CommandLine {
     }
 
     fn add_variables(&mut self, variables: impl IntoIterator<Item = (OsString, OsString)>) {
-        let own_flag = OWN_PLACEMENT.iter().find(|flag| self.has(flag));
+        let placement_flag = OWN_PLACEMENT.iter().find(|flag| self.has(flag));
         for (name, value) in variables {
-            let Some(name) = name.to_str().filter(|_| !value.is_empty()) else { continue };
+            // etcd treats an empty variable as unset.
+            if value.is_empty() {
+                continue;
+            }
+            let Some(name) = name.to_str() else { continue };
             let Some(suffix) = name.strip_prefix("ETCD_") else { continue };
             let flag = suffix.to_ascii_lowercase().replace('_', "-");
 
             // Kubernetes sets variables such as ETCD_PORT for a service named etcd.
             if !SUPPORTED.contains(&&*flag) && !is_foreign(&flag) {
                 self.remarks.push(format!("{name} is ignored: it is no setting of mini-etcd"));
-            } else if let Some(own_flag) = own_flag {
-                self.remarks.push(format!("{name} is ignored, because --{own_flag} is set"));
+            } else if let Some(placement_flag) = placement_flag {
+                self.remarks.push(format!("{name} is ignored, because --{placement_flag} is set"));
             } else if self.has(&flag) {
                 self.remarks.push(format!("{name} is ignored, because --{flag} is set"));
             } else {
@@ -56,7 +60,7 @@ impl CommandLine {
                 continue;
             };
 
-            // A switch has no value, and means `true`.
+            // The value follows `=`, or is the next word. Otherwise it is `true`.
             let value = match value {
                 Some(value) => value.to_owned(),
                 None => match words.next_if(|next| !next.as_encoded_bytes().starts_with(b"--")) {
@@ -92,9 +96,12 @@ fn is_foreign(flag: &str) -> bool {
 /// Returns the remark for an accepted flag, or the reason for a refusal.
 fn judge(flag: &str, value: &str) -> Result<String, String> {
     let name = flag.trim_start_matches("experimental-");
-    let is_off = matches!(value, "" | "false") || (name, value) == ("tls-min-version", "TLS1.2");
+
+    // TLS 1.2 is already the minimum.
+    let asks_for_nothing =
+        matches!(value, "" | "false") || (name, value) == ("tls-min-version", "TLS1.2");
     if let Some((_, remedy)) = REFUSED.iter().find(|(refused, _)| *refused == name)
-        && !is_off
+        && !asks_for_nothing
     {
         return Err(format!("mini-etcd does not support --{flag}: {remedy}"));
     }
@@ -118,7 +125,7 @@ fn check_gates(list: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Release 0.1.1 read no variables. With one of these flags, they still have no effect.
+/// If one of these flags is set, all variables are ignored, as in release 0.1.1.
 const OWN_PLACEMENT: [&str; 5] = ["id", "nodes", "listen", "data", "demo"];
 
 /// The flags of the parser that a variable may set.
@@ -136,6 +143,7 @@ const SUPPORTED: &[&str] = &[
     "listen-client-urls",
     "listen-metrics-urls",
     "listen-peer-urls",
+    "log-level",
     "name",
     "peer-cert-file",
     "peer-client-cert-auth",
@@ -165,7 +173,6 @@ const TUNING: &[&str] = &[
     "heartbeat-interval",
     "initial-election-tick-advance",
     "log-format",
-    "log-level",
     "log-outputs",
     "logger",
     "max-concurrent-streams",

@@ -7,7 +7,6 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use quorate::NodeId;
-use quorate_systems::report;
 
 use super::Arguments;
 use super::url::Url;
@@ -87,7 +86,7 @@ impl Arguments {
         }
 
         if id != id_for(&own_url.address) {
-            report(format_args!(
+            self.remarks.push(format!(
                 "{name} keeps the id {:x} of its directory, which began with other flags: if it \
                  has never been in a running cluster, empty {}",
                 id.0,

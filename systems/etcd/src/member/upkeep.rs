@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use quorate::ReadError;
 use quorate_coordination::{Command, Failed, Limits, Store};
-use quorate_systems::report;
 use tokio::time::{Instant, sleep};
 
 use super::{Facts, Member};
@@ -36,7 +35,7 @@ pub(super) async fn run(member: Arc<Member>) {
         // A member that still starts is not cut off.
         detect_isolation(&member).await;
     };
-    _ = tokio::join!(observing, registering, report_problems(&member));
+    _ = tokio::join!(observing, registering);
 }
 
 /// Writes the settings that the store lacks. Returns `false` if another member came in between.
@@ -82,27 +81,6 @@ async fn detect_isolation(member: &Member) {
     }
 }
 
-/// Prints each problem of the node when it begins.
-async fn report_problems(member: &Member) {
-    let mut known = Vec::new();
-    loop {
-        sleep(REPORT_INTERVAL).await;
-        let Ok(status) = member.node().status().await else { return };
-        let mut problems = status.warnings;
-        problems.extend(status.snapshot_error);
-        for problem in status.peer_problems {
-            problems.push(format!("member {:x} {}", problem.node.0, problem.reason));
-        }
-        if status.is_disk_full {
-            problems.push("the disk is full: free some space".to_owned());
-        }
-        for problem in problems.iter().filter(|problem| !known.contains(*problem)) {
-            report(format_args!("{}: {problem}", member.settings.name));
-        }
-        known = problems;
-    }
-}
-
 /// Kubernetes expects five minutes of history. This has them for 200 writes of 4 KiB a second.
 const HISTORY_BYTES: u64 = 256 << 20;
 
@@ -113,5 +91,3 @@ const READ_BYTES: u32 = 16 << 20;
 const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-const REPORT_INTERVAL: Duration = Duration::from_secs(3);

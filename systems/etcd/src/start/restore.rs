@@ -1,36 +1,74 @@
-//! Starts a new cluster from a snapshot, or from the last member of a former one. One member
-//! begins as a cluster of one, and adds the others.
+//! Starts a new cluster from a backup, or from the last member of a former one. One member begins
+//! as a cluster of one, and adds the others.
+//!
+//! The host does this for its own backups. A snapshot of `etcdctl` is needed only at the first
+//! member, so the others cannot confirm it as hosts do, and this module adds them.
 
 use std::fs::{self, File};
+use std::io::{BufReader, Read};
 use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
 use quorate::{Config, Node, NodeId};
 use quorate_coordination::{Failed, Store};
-use quorate_systems::{Failure, report, say, with_causes};
+use quorate_systems::{Failure, Site, System, cannot_restore, check_backup, say};
+use tracing::warn;
 
+use crate::Arguments;
 use crate::member::Member;
 use crate::services::{members, snapshot};
 
-/// Prepares the empty directory of a member.
-pub(super) fn prepare(config: &mut Config, file: &Path) -> Result<(), Failure> {
-    if config.data.join("NODE").exists() {
-        let remedy = "leave out --restore, which is only for the first start of a cluster";
-        return Err(format!("{} has data already: {remedy}", config.data.display()).into());
+/// The file of `--restore`.
+#[derive(Clone, Copy)]
+pub(super) enum Backup<'a> {
+    /// Of `quorate backup`.
+    OfHosts(&'a Path),
+    /// Of `etcdctl snapshot save`.
+    Snapshot(&'a Path),
+}
+
+impl<'a> Backup<'a> {
+    /// Reads all of `file`, if this process needs it.
+    pub(super) fn check(
+        file: &'a Path,
+        system: System,
+        arguments: &Arguments,
+    ) -> Result<Self, Failure> {
+        if is_of_hosts(file) {
+            check_backup(file, system)?;
+            return Ok(Self::OfHosts(file));
+        }
+
+        let common = &arguments.common;
+        let is_first = common.id == common.peers.iter().map(|(id, _)| *id).min();
+        if is_first {
+            let verify = || Ok::<_, Failure>(quorate::verify_backup(open_snapshot(file)?)?);
+            verify().map_err(|error| cannot_restore(file, &*error))?;
+        }
+        Ok(Self::Snapshot(file))
     }
-    config.founders.clear();
-    if config.peers.keys().next() != Some(&config.node) {
-        report(format_args!(
-            "member {:x} gets the snapshot from the lowest id, which needs --restore too",
-            config.node.0
-        ));
-        return Ok(());
+
+    /// Prepares the empty directory of a member.
+    pub(super) fn restore(self, site: &mut Site) -> Result<(), Failure> {
+        let file = match self {
+            Self::OfHosts(file) => return site.restore(file),
+            Self::Snapshot(file) => file,
+        };
+        site.check_empty()?;
+
+        let config = &mut site.config;
+        config.founders.clear();
+        if config.peers.keys().next() != Some(&config.node) {
+            let id = config.node.0;
+            warn!("member {id:x} gets the snapshot from the lowest id, which needs --restore too");
+            return Ok(());
+        }
+        restore_snapshot(config, file).map_err(|error| {
+            _ = fs::remove_file(config.data.join(MARK));
+            cannot_restore(file, &*error)
+        })
     }
-    restore(config, file).map_err(|error| {
-        _ = fs::remove_file(config.data.join(MARK));
-        format!("cannot restore {}: {}", file.display(), with_causes(&*error)).into()
-    })
 }
 
 /// Makes the directory of a stopped member the origin of a new cluster.
@@ -49,16 +87,16 @@ pub(super) async fn add_peers(member: &Member, config: &Config) {
         return;
     }
     let name = &member.settings.name;
-    report(format_args!("{name}: serves once all --peers have joined with empty directories"));
+    warn!("{name}: serves once all --peers have joined with empty directories");
     let additions = config.peers.iter().map(|(id, address)| async move {
         while let Err(error) = add_peer(member.node(), *id, address).await {
-            report(format_args!("{name}: cannot add the member {:x} yet: {error}", id.0));
+            warn!("{name}: cannot add the member {:x} yet: {error}", id.0);
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     });
     join_all(additions).await;
     if let Err(error) = fs::remove_file(&mark) {
-        report(format_args!("cannot remove {}: {error}", mark.display()));
+        warn!("cannot remove {}: {error}", mark.display());
     }
 }
 
@@ -70,13 +108,26 @@ async fn add_peer(node: &Node<Store>, id: NodeId, address: &str) -> Result<(), F
     Ok(node.add(id, address).await?)
 }
 
-fn restore(config: &Config, file: &Path) -> Result<(), Failure> {
-    let backup = snapshot::file::open(File::open(file)?)?;
+/// Goes by the first bytes, so that a cut backup is reported as one.
+fn is_of_hosts(file: &Path) -> bool {
+    let mut head = [0; HOSTS_MAGIC.len()];
+    File::open(file).and_then(|mut file| file.read_exact(&mut head)).is_ok() && head == *HOSTS_MAGIC
+}
+
+fn open_snapshot(file: &Path) -> Result<impl Read + use<>, Failure> {
+    Ok(BufReader::new(snapshot::file::open(File::open(file)?)?))
+}
+
+fn restore_snapshot(config: &Config, file: &Path) -> Result<(), Failure> {
+    let backup = open_snapshot(file)?;
     fs::create_dir_all(&config.data)?;
     File::create(config.data.join(MARK))?;
     quorate_coordination::restore_with_leases(config, backup)?;
     Ok(())
 }
+
+/// See `docs/FORMAT.md`.
+const HOSTS_MAGIC: &[u8; 7] = b"QRTHBAK";
 
 /// This file exists until all members of the restored cluster vote.
 const MARK: &str = "ADDING_PEERS";

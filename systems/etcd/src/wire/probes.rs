@@ -1,7 +1,8 @@
 //! The plain HTTP paths of the port for clients.
 
+use std::time::Duration;
+
 use hyper::{StatusCode, Uri};
-use quorate_systems::LIVE_WITHIN;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -69,6 +70,9 @@ fn verdict(is_good: bool, reason: Option<&str>) -> Response {
 const fn status_for(is_good: bool) -> StatusCode {
     if is_good { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
 }
+
+/// The time in which a live member answers.
+const LIVE_WITHIN: Duration = Duration::from_secs(5);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

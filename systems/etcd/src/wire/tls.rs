@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_systems::{Failure, report};
+use quorate_systems::Failure;
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,6 +16,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use tokio_rustls::server::TlsStream;
+use tracing::{info, warn};
 
 use crate::Arguments;
 
@@ -66,7 +67,7 @@ impl Tls {
         if error.kind() == ErrorKind::InvalidData && self.may_report_refusal() {
             let reason = error.to_string();
             let remedy = if reason.contains("UnsupportedCertVersion") { VERSION_1 } else { "" };
-            report(format_args!("the TLS handshake with {client} has failed: {reason}{remedy}"));
+            warn!("the TLS handshake with {client} has failed: {reason}{remedy}");
         }
         None
     }
@@ -96,9 +97,9 @@ async fn keep_reloading(tls: Weak<Tls>, mut known: Files) {
         match files.acceptor() {
             Ok(acceptor) => {
                 *tls.acceptor.lock() = acceptor;
-                report("the certificates for clients were reloaded");
+                info!("the certificates for clients were reloaded");
             }
-            Err(error) => report(format_args!("the former certificates stay in use: {error}")),
+            Err(error) => warn!("the former certificates stay in use: {error}"),
         }
         known = files;
     }
@@ -157,10 +158,10 @@ impl PemFile {
 
         let mut keys = roots.roots.iter().map(|root| &root.subject_public_key_info);
         if keys.any(|key| key.windows(P_521.len()).any(|bytes| bytes == P_521)) {
-            report(format_args!(
+            warn!(
                 "{name} has an authority with a P-521 key, whose clients cannot connect: use a key \
                  of RSA, P-256 or P-384"
-            ));
+            );
         }
         Ok(roots)
     }

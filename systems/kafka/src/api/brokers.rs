@@ -1,12 +1,14 @@
-//! `AddRaftVoter` and `UnregisterBroker`: brokers join and leave. Both requests can be repeated.
+//! Brokers join and leave, by `AddRaftVoter` and `UnregisterBroker`, or by the tool `quorate`. All
+//! requests can be repeated.
 
 use std::time::Duration;
 
 use kafka_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
-use quorate::{NodeId, Status};
-use tokio::time::timeout;
+use quorate::quorate_host::MemberChange;
+use quorate::{NodeId, Status, StopError};
+use tokio::time::{sleep, timeout};
 
 use super::topics::execute;
 use crate::broker::{Broker, unavailable};
@@ -31,7 +33,38 @@ pub(super) async fn remove(
         .with_error_message(message_of(&outcome))
 }
 
+/// Makes a change that an administrator has asked the host for, and waits until it is complete.
+pub(crate) async fn change(broker: &Broker, change: MemberChange) -> Result<(), String> {
+    let (MemberChange::Add { node, .. } | MemberChange::Remove { node, .. }) = change;
+    if i32::try_from(node.0).is_err() {
+        return Err(format!("the id of a broker is at most {}", i32::MAX));
+    }
+
+    let outcome = match change {
+        MemberChange::Add { address, .. } => admit(broker, node, &address).await,
+        MemberChange::Remove { .. } => drain_to_the_end(broker, node).await,
+    };
+    message_of(&outcome).map_or(Ok(()), |message| Err(message.to_string()))
+}
+
+async fn drain_to_the_end(broker: &Broker, id: NodeId) -> Result<(), Refusal> {
+    let mut outcome = drain(broker, id).await;
+    while code_of(&outcome) == Error::ReassignmentInProgress.code() {
+        sleep(POLL_INTERVAL).await;
+        outcome = drain(broker, id).await;
+    }
+
+    // A broker that has removed itself cannot read the catalog anymore.
+    if id == broker.id
+        && let Ok(Err(StopError::Removed)) = timeout(ENDING_MAX, broker.node.stopped()).await
+    {
+        return Ok(());
+    }
+    outcome
+}
+
 async fn try_add(broker: &Broker, request: &AddRaftVoterRequest) -> Result<(), Refusal> {
+    check_no_certificate_needed(broker)?;
     let id = node_id(request.voter_id)?;
     let [listener] = &request.listeners[..] else {
         return Err(Refusal::new(Error::InvalidRequest, "a broker has one address for its peers"));
@@ -43,11 +76,18 @@ async fn try_add(broker: &Broker, request: &AddRaftVoterRequest) -> Result<(), R
         return Err(Refusal::new(Error::InconsistentClusterId, message));
     }
 
+    let added = timeout(ADDING_MAX, admit(broker, id, &address)).await;
+    added
+        .map_err(|_| Refusal::new(Error::RequestTimedOut, format!("{address} does not vote yet")))?
+}
+
+/// Adds the broker `id`, and waits until it votes.
+async fn admit(broker: &Broker, id: NodeId, address: &str) -> Result<(), Refusal> {
     let status = current_status(broker).await?;
     for member in status.membership.nodes() {
         let Some(known) = status.addresses.get(&member) else { continue };
         // `Node::add` would change the address, and so cut the member off.
-        if (member == id) != (*known == address) {
+        if (member == id) != (known == address) {
             let message = format!(
                 "broker {0:x} is a member at {known}: use another id and address, or first run \
                  --remove-broker {0:x}",
@@ -61,13 +101,16 @@ async fn try_add(broker: &Broker, request: &AddRaftVoterRequest) -> Result<(), R
     }
 
     broker.change_topology(TopologyChange::Broker { id, change: BrokerChange::Admit }).await?;
-    let added = timeout(ADDING_MAX, broker.node.add(id, &address)).await;
-    let silent = |_| Refusal::new(Error::RequestTimedOut, format!("{address} does not vote yet"));
-    added.map_err(silent)?.map_err(unavailable)
+    broker.node.add(id, address).await.map_err(unavailable)
 }
 
 async fn try_remove(broker: &Broker, request: &UnregisterBrokerRequest) -> Result<(), Refusal> {
-    let id = node_id(request.broker_id.0)?;
+    check_no_certificate_needed(broker)?;
+    drain(broker, node_id(request.broker_id.0)?).await
+}
+
+/// Fails with `ReassignmentInProgress` until the broker `id` is removed.
+async fn drain(broker: &Broker, id: NodeId) -> Result<(), Refusal> {
     let is_in_raft = current_status(broker).await?.membership.contains(id);
     let topology = broker.topology();
     match topology.phase(id) {
@@ -86,6 +129,16 @@ async fn try_remove(broker: &Broker, request: &UnregisterBrokerRequest) -> Resul
         execute(broker, TopologyChange::Broker { id, change }, false).await?;
     }
     Err(Refusal::new(Error::ReassignmentInProgress, progress(&broker.topology(), id)))
+}
+
+fn check_no_certificate_needed(broker: &Broker) -> Result<(), Refusal> {
+    if !broker.requires_tls {
+        return Ok(());
+    }
+    broker.report("refused to change the brokers for a client without a certificate");
+    let message = "with TLS, a change of the brokers needs a certificate: use `quorate add` after \
+                   a start with only --join, or `quorate remove`";
+    Err(Refusal::new(Error::ClusterAuthorizationFailed, message))
 }
 
 fn check_copies(topology: &Topology, id: NodeId) -> Result<(), Refusal> {
@@ -142,3 +195,8 @@ fn node_id(id: i32) -> Result<NodeId, Refusal> {
 
 /// The addition continues after the response.
 const ADDING_MAX: Duration = Duration::from_secs(5);
+
+/// The time between the removal of this broker and the end of its node.
+const ENDING_MAX: Duration = Duration::from_secs(3);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -33,11 +33,15 @@ pub(super) async fn run(broker: Arc<Broker>) {
     loop {
         if peers != topology.brokers {
             for id in peers.keys().filter(|id| !topology.brokers.contains_key(id)) {
-                broker.network.transport().remove_peer(*id);
+                broker.part.remove_peer(broker.network.transport(), *id);
             }
             peers.clone_from(&topology.brokers);
             for (id, addresses) in &peers {
-                broker.network.transport().set_peer(*id, &addresses.replication);
+                broker.part.set_former_peer(
+                    broker.network.transport(),
+                    *id,
+                    &addresses.replication,
+                );
             }
         }
 

@@ -25,7 +25,6 @@ pub(crate) async fn recover(config: Config) -> Result<(), Failure> {
     let data = config.data.clone();
     let mut config = catalog_config(config);
     config.founders.clear();
-    config.http_address = None;
     config.creates_directory = false;
 
     let staged = data.join(STAGED);

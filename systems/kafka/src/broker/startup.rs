@@ -1,32 +1,30 @@
 //! The life of a broker.
 //!
 //! ```text
-//! start the node --> read the catalog --> open replicas, register --> serve --> hand over, close
+//! start the host --> read the catalog --> open replicas, register --> serve --> hand over, close
 //! ```
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use quorate::{Config, Node, NodeId, Reason, Status, StopError};
-use quorate_systems::{Buffers, Failure, Site, accept, report, serve_probes, with_causes};
-use quorate_transport::tcp::{self, Tcp};
-use quorate_transport::{Multiplexer, Tokio};
+use quorate::quorate_host::CustomPart;
+use quorate::{Config, Host, Node, NodeId, Reason, Status, StopError};
+use quorate_systems::{Buffers, Failure, Site, accept, start_host, with_causes};
+use quorate_transport::Multiplexer;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tracing::warn;
 
 use super::{Broker, controller, hosting, recovery};
 use crate::api::produce::RefusedStarts;
 use crate::arguments::Options;
 use crate::catalog::{Addresses, Catalog, Endpoint, Phase, Topology, TopologyChange};
-use crate::clock::wall_millis;
 use crate::coordinator::Coordinator;
-use crate::http::Probed;
+use crate::partitions_part::PartitionsPart;
 use crate::{admin, partition, wire};
 
 /// A broker whose node runs, and whose ports are open.
@@ -37,8 +35,10 @@ pub(crate) struct Starting {
     data: PathBuf,
     /// The address by which peers know this broker.
     peer: Endpoint,
-    replication_address: SocketAddr,
+    requires_tls: bool,
     listener: Option<TcpListener>,
+    host: Host,
+    part: CustomPart,
     node: Node<Catalog>,
     /// Set once the broker serves clients.
     serving: Arc<OnceLock<Arc<Broker>>>,
@@ -46,45 +46,44 @@ pub(crate) struct Starting {
 }
 
 impl Starting {
-    pub(crate) async fn new(mut site: Site, options: Options) -> Result<Self, Failure> {
+    pub(crate) async fn new(site: Site, options: Options) -> Result<Self, Failure> {
         let id = site.config.node;
         let endpoint = match &options.advertise {
             Some(endpoint) => endpoint.clone(),
             None => site.reachable_address()?.parse()?,
         };
         let peer: Endpoint = site.config.peers[&id].parse()?;
-        let mut replication_address = site.peer_address()?;
-        replication_address.set_port(options.replication_port.unwrap_or(0));
-        let http_port = site.take_http_port()?;
-
         let data = site.config.data.clone();
         recovery::check_finished(&data)?;
-        let config = catalog_config(site.config);
-        let set_aside = config.data.join("set-aside-1");
-        let node = Node::start(config).await?;
+
+        let catalog = catalog_config(site.config.clone());
+        let host = start_broker_host(&site, &catalog, &options).await?;
+
+        // The partitions come first, because without them `quorate add` would change only Raft.
+        let serving = Arc::default();
+        let part = CustomPart::on(&host, PARTITIONS, PartitionsPart(Arc::clone(&serving))).await?;
+        let tune = |config: &mut Config| config.max_command_bytes = COMMAND_BYTES_MAX;
+        let node = Node::on_with(&host, CATALOG, tune).await?;
+        let set_aside = catalog.data.join("set-aside-1");
         if set_aside.exists() {
             // Only the catalog is rebuilt. The old partitions would still count as in sync.
-            node.stop().await;
+            host.stop().await;
             return Err(old_copy(&data, &set_aside));
         }
 
-        let serving = Arc::default();
-        let mut tasks = JoinSet::new();
-        if let Some(port) = http_port {
-            let probed = Probed { node: node.clone(), broker: Arc::clone(&serving) };
-            tasks.spawn(serve_probes(port, probed));
-        }
         Ok(Self {
             id,
             endpoint,
             options,
             data,
             peer,
-            replication_address,
+            requires_tls: site.requires_tls(),
             listener: Some(site.listener),
+            host,
+            part,
             node,
             serving,
-            tasks,
+            tasks: JoinSet::new(),
         })
     }
 
@@ -122,7 +121,7 @@ impl Starting {
         };
         let outcome = running.await;
         self.tasks.shutdown().await;
-        node.stop().await;
+        self.host.stop().await;
         outcome.map_err(|failure| format!("{}: {}", self.id, with_causes(&*failure)).into())
     }
 
@@ -133,12 +132,11 @@ impl Starting {
         let topology = self.read_topology().await?;
         let status = self.node.status().await?;
         let identity = status.identity.ok_or("the cluster has no identity")?.0;
-        let epoch = wall_millis().cast_unsigned() << 16;
-        let mut config =
-            tcp::Config::new(self.id, self.replication_address, BTreeMap::new(), epoch);
-        config.cluster = identity;
-        config.max_backoff = REDIAL_PAUSE_MAX;
-        let (network, routing) = Multiplexer::new(Tcp::start(Tokio, config)?);
+        let tcp = self.part.start_tcp(|config| {
+            config.cluster = identity;
+            config.max_backoff = REDIAL_PAUSE_MAX;
+        })?;
+        let (network, routing) = Multiplexer::new(tcp);
         self.tasks.spawn(routing);
 
         let named = topology
@@ -152,6 +150,8 @@ impl Starting {
             data: self.data.clone(),
             node: self.node.clone(),
             network,
+            requires_tls: self.requires_tls,
+            part: self.part.clone(),
             partitions: RwLock::default(),
             problems: Mutex::default(),
             coordinator: Coordinator::new(),
@@ -184,16 +184,16 @@ impl Starting {
             if reported.as_ref() != Some(&problems) {
                 let cause =
                     if status.is_disk_full { "the disk is full".into() } else { error.to_string() };
-                report(format_args!("{}: waiting for the catalog: {cause}", self.id));
+                warn!("{}: waiting for the catalog: {cause}", self.id);
                 for problem in &status.peer_problems {
-                    report(format_args!("{}: {problem}", self.id));
+                    warn!("{}: {problem}", self.id);
                 }
                 for warning in &status.warnings {
                     // The tool would recover the catalog without the partitions.
                     let warning = warning.replace("`quorate recover`", "`mini-kafka --recover`");
-                    report(format_args!("{}: {warning}", self.id));
+                    warn!("{}: {warning}", self.id);
                 }
-                report(format_args!("{}: {}", self.id, remedy(&status)));
+                warn!("{}: {}", self.id, remedy(&status));
                 reported = Some(problems);
             }
         }
@@ -229,9 +229,24 @@ impl Starting {
     }
 }
 
+/// Brokers of 0.1.1 replicate partitions on a port of their own, so the host opens that one too.
+async fn start_broker_host(
+    site: &Site,
+    catalog: &Config,
+    options: &Options,
+) -> Result<Host, Failure> {
+    let mut replication_address = site.peer_address()?;
+    replication_address.set_port(options.replication_port.unwrap_or(0));
+
+    let mut config = site.host_config(catalog);
+    let partitions = config.parts.entry(PARTITIONS.to_owned()).or_default();
+    partitions.former_listen = Some(replication_address.to_string());
+    start_host(config).await
+}
+
 /// Turns the configuration of a site into that of its node.
 pub(super) fn catalog_config(mut config: Config) -> Config {
-    config.data.push("catalog");
+    config.data.push(CATALOG);
     config.max_command_bytes = COMMAND_BYTES_MAX;
     config
 }
@@ -240,7 +255,7 @@ fn explain_stop(id: NodeId, data: &Path, stopped: Result<(), StopError>) -> Resu
     let remedy = format!("to add it again, move {} away, and {JOIN}", data.display());
     match stopped {
         Err(StopError::Removed) => {
-            report(format_args!("{id}: this broker was removed from its cluster; {remedy}"));
+            warn!("{id}: this broker was removed from its cluster; {remedy}");
             Ok(())
         }
         Err(StopError::Replaced) => {
@@ -326,6 +341,11 @@ async fn wait_for_registrations(broker: &Broker, own: &Addresses) {
     });
     _ = timeout(broker.options.settling_time(), waiting).await;
 }
+
+/// The name of the main part, and of its directory.
+pub(crate) const CATALOG: &str = "catalog";
+
+const PARTITIONS: &str = "partitions";
 
 const JOIN: &str = "start it with --join --bootstrap HOST:PORT";
 

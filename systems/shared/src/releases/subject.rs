@@ -66,24 +66,28 @@ pub struct Target<'a> {
 }
 
 /// The addresses of a cluster for clients. They stay the same while its nodes are restarted.
-pub(super) struct Nodes(Vec<SocketAddr>);
+pub(crate) struct Nodes(Vec<SocketAddr>);
 
 impl Nodes {
-    pub(super) fn of(cluster: &Cluster, count: u64) -> Self {
+    pub(crate) fn of(cluster: &Cluster, count: u64) -> Self {
         Self((1..=count).map(|id| cluster.address(id)).collect())
     }
 
-    pub(super) fn ids(&self) -> RangeInclusive<u64> {
+    /// Sends the requests for the node `from`, which is gone, to the node `to`.
+    pub(crate) fn redirect(&mut self, from: u64, to: u64) {
+        self.0[index_of(from)] = self.0[index_of(to)];
+    }
+
+    pub(crate) fn ids(&self) -> RangeInclusive<u64> {
         1..=self.0.len() as u64
     }
 
-    pub(super) fn target(&self, id: u64) -> Target<'_> {
-        let index = usize::try_from(id - 1).expect("a cluster has few nodes");
-        Target { address: self.0[index], all: &self.0 }
+    pub(crate) fn target(&self, id: u64) -> Target<'_> {
+        Target { address: self.0[index_of(id)], all: &self.0 }
     }
 
     /// Waits until a node returns all `items`, and returns its contents.
-    pub(super) fn expect_items<S: Subject>(
+    pub(crate) fn expect_items<S: Subject>(
         &self,
         id: u64,
         items: &[u32],
@@ -98,7 +102,7 @@ impl Nodes {
     }
 
     /// Waits until each node returns exactly `expected`.
-    pub(super) fn expect_contents<S: Subject>(&self, expected: &str) -> Result<(), String> {
+    pub(crate) fn expect_contents<S: Subject>(&self, expected: &str) -> Result<(), String> {
         for id in self.ids() {
             insist(async || match self.contents::<S>(id).await? {
                 found if found == expected => Ok(()),
@@ -114,6 +118,10 @@ impl Nodes {
     }
 }
 
+fn index_of(id: u64) -> usize {
+    usize::try_from(id - 1).expect("a cluster has few nodes")
+}
+
 fn sorted(text: &str) -> Vec<&str> {
     let mut lines = Vec::from_iter(text.lines());
     lines.sort_unstable();
@@ -121,12 +129,12 @@ fn sorted(text: &str) -> Vec<&str> {
 }
 
 /// Repeats a request until it succeeds, for a limited time.
-pub(super) fn insist<T>(request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, String> {
+pub(crate) fn insist<T>(request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, String> {
     wait::until(TIMEOUT_SECONDS, || attempt(&request))
 }
 
 /// Sends a request once, and waits for its end.
-pub(super) fn attempt<T>(request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, String> {
+pub(crate) fn attempt<T>(request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, String> {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string())?;
     match runtime.block_on(async { timeout(REQUEST_TIMEOUT, request()).await }) {
@@ -136,6 +144,6 @@ pub(super) fn attempt<T>(request: impl AsyncFn() -> Result<T, Failure>) -> Resul
 }
 
 /// The limit of each wait. It leaves room for a busy machine.
-pub(super) const TIMEOUT_SECONDS: u64 = 90;
+pub(crate) const TIMEOUT_SECONDS: u64 = 90;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -255,6 +255,12 @@ impl Session {
     }
 
     async fn alter_cluster(&self, node: NodeId, address: Option<&str>) -> Result<Outcome> {
+        if self.node.requires_tls {
+            let from = self.node.id;
+            tracing::warn!("{from}: refused ALTER CLUSTER, because its client has no certificate");
+            return Err(Code::InsufficientPrivilege.error(NEEDS_CERTIFICATE));
+        }
+
         let result = match address {
             Some(address) => self.node.shards.add(node, address).await,
             None => self.node.shards.remove(node).await,
@@ -298,3 +304,6 @@ fn first_keys(job: &Result<Job>) -> Vec<Bytes> {
 const REPEAT_MAX: Duration = Duration::from_secs(10);
 /// A slower statement is still repeated this often, so that it gets to run with locks.
 const REPEATS_MIN: u32 = 2;
+
+const NEEDS_CERTIFICATE: &str =
+    "with TLS, a change of the nodes needs a certificate: use `quorate add` or `quorate remove`";

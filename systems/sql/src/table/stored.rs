@@ -1,6 +1,7 @@
 //! The stored form of a definition.
 //!
-//! It has varints, and texts that begin with their length plus one:
+//! Numbers are varints. A text begins with its length plus one, and 0 means none. The additions run
+//! to the end.
 //!
 //! ```text
 //! version  id  name  column count  column..  positions of the key  addition..
@@ -9,7 +10,7 @@
 //! addition:   1  id  name  kind  positions               an index
 //!             2  position  id                            the sequence of a column
 //!             3  name  positions  parent  positions      a foreign key
-//!             4  name                                    a child
+//!             4  name                                    a table that refers to this one
 //! ```
 //!
 //! Version 1 has no additions and fewer types, and is written whenever it suffices. Release 0.1.1
@@ -30,8 +31,9 @@ impl Table {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let additions = self.encode_additions();
-        let has_first_types = self.columns.iter().all(|column| is_first_type(column.data_type));
-        let mut output = vec![if additions.is_empty() && has_first_types { 1 } else { 2 }];
+        let has_version_1_types =
+            self.columns.iter().all(|column| is_version_1_type(column.data_type));
+        let mut output = vec![if additions.is_empty() && has_version_1_types { 1 } else { 2 }];
         put_varint(&mut output, self.id.into());
         put_text(&mut output, Some(&self.name));
         put_varint(&mut output, self.columns.len() as u128);
@@ -101,6 +103,7 @@ impl Table {
         Some(table)
     }
 
+    /// Returns `None` if the input is corrupt, like all decoders of this module.
     fn take_addition(&mut self, input: &mut &[u8]) -> Option<()> {
         let width = self.columns.len();
         match take_varint(input)? {
@@ -118,6 +121,7 @@ impl Table {
                 name: take_name(input)?,
                 columns: take_positions(input, width).filter(|columns| !columns.is_empty())?,
                 parent: take_name(input)?,
+                // The width of the parent is unknown here.
                 parent_columns: take_positions(input, usize::MAX)?,
             }),
             CHILD => self.children.push(take_name(input)?),
@@ -129,7 +133,7 @@ impl Table {
 }
 
 /// Returns whether a column of version 1 may have this type.
-fn is_first_type(data_type: DataType) -> bool {
+fn is_version_1_type(data_type: DataType) -> bool {
     data_type.is_integer()
         || data_type.category() == Category::String
         || [DataType::Bool, DataType::Timestamp, DataType::Timestamptz].contains(&data_type)
@@ -156,4 +160,5 @@ const SEQUENCE: u8 = 2;
 const FOREIGN_KEY: u8 = 3;
 const CHILD: u8 = 4;
 
+/// In the order of their discriminants, which are stored.
 const KINDS: [IndexKind; 3] = [IndexKind::Plain, IndexKind::Unique, IndexKind::Constraint];

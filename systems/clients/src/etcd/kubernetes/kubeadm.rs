@@ -1,4 +1,5 @@
-//! Starts three members with the certificates and the unchanged arguments that kubeadm writes.
+//! Starts three members with the certificates and the unchanged arguments that kubeadm writes. Then
+//! backs up the data of an API server, and restores it.
 
 use std::path::Path;
 use std::process::Command;
@@ -25,18 +26,10 @@ pub(in crate::etcd) fn check(setup: Setup<'_>, report: &mut Report) -> Result<()
     let kubeadm = Kubeadm { bin: &bin, directory: setup.directory };
     let members = FOUNDERS.map(Member::new);
 
-    let mut processes = Processes::default();
-    for member in &members {
-        let arguments = kubeadm.write_member(member, &members)?;
-        let mut command = process::isolated(setup.mini_etcd, setup.directory);
-        processes.start(member.number, command.args(arguments))?;
-    }
-    for member in &members {
-        wait::until(COMMAND_SECONDS, || {
-            processes.ensure_running()?;
-            ensure_contains(&http::text(member.metrics_port, "GET /readyz")?, "200 OK")
-        })?;
-    }
+    let arguments = members.iter().map(|member| kubeadm.write_member(member, &members));
+    let arguments = arguments.collect::<Result<Vec<_>, _>>()?;
+
+    let mut processes = start(setup, &members, &arguments, &[])?;
     report.case("three members pass the probe of their manifests", Ok(()));
 
     control_plane::create_certificates(setup.directory)?;
@@ -50,7 +43,73 @@ pub(in crate::etcd) fn check(setup: Setup<'_>, report: &mut Report) -> Result<()
     let result = wait::until(SETTLE_SECONDS, || plane.run("label configmap before after=kill"));
     report.case("the API server reads and writes after the leader is killed", result.map(drop));
     plane.wait_until_ready()?;
+
+    let saved = back_up(setup, &members, &plane)?;
+    processes.ensure_running()?;
+    drop((plane, processes));
+    for member in &members {
+        files::create_empty(&setup.directory.join(format!("n{}/data", member.number)))?;
+    }
+
+    let mut processes = start(setup, &members, &arguments, &["--restore", "backup"])?;
+    let plane = ControlPlane::start(&bin, setup.directory, &store)?;
+    let restored = plane.run(LIST)?;
+    let result = saved.lines().try_for_each(|name| ensure_contains(&restored, name));
+    report.case("a backup under load restores all objects, including leased events", result);
     processes.ensure_running()
+}
+
+/// Starts each member with its `arguments` and the `further` ones, and waits for its probe.
+fn start(
+    setup: Setup<'_>,
+    members: &[Member],
+    arguments: &[Vec<String>],
+    further: &[&str],
+) -> Result<Processes, String> {
+    let mut processes = Processes::default();
+    for (member, arguments) in members.iter().zip(arguments) {
+        let mut command = process::isolated(setup.mini_etcd, setup.directory);
+        processes.start(member.number, command.args(arguments).args(further))?;
+    }
+
+    for member in members {
+        wait::until(COMMAND_SECONDS, || {
+            processes.ensure_running()?;
+            ensure_contains(&http::text(member.metrics_port, "GET /readyz")?, "200 OK")
+        })?;
+    }
+    Ok(processes)
+}
+
+/// Writes the file `backup` while objects are created. Returns the names of the earlier objects.
+fn back_up(
+    setup: Setup<'_>,
+    members: &[Member],
+    plane: &ControlPlane<'_>,
+) -> Result<String, String> {
+    // The API server stores events with a lease.
+    let event = json!({
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": { "name": "leased" },
+        "involvedObject": { "namespace": "default" },
+    });
+    plane.submit("create", &event)?;
+    let saved = plane.run(LIST)?;
+    ensure_contains(&saved, "event/leased")?;
+
+    let addresses = members.iter().map(|it| it.peer_url.trim_start_matches("https://"));
+    let settings = format!("addresses = {:?}\n{TOOL_TLS}", Vec::from_iter(addresses));
+    files::write(&setup.directory.join("client.toml"), &settings)?;
+
+    let load = (0..8).map(|number| plane.spawn(&format!("create configmap during-{number}")));
+    let load = load.collect::<Result<Vec<_>, _>>()?;
+    let mut command = process::isolated(setup.tool, setup.directory);
+    process::run("quorate", command.args(["backup", "backup"]))?;
+    for creation in load {
+        creation.finish(COMMAND_SECONDS)?.success()?;
+    }
+    Ok(saved)
 }
 
 fn find_leader(members: &[Member]) -> Result<u64, String> {
@@ -142,6 +201,18 @@ fn configuration(member: &Member, all: &[Member], home: &Path) -> String {
     });
     format!("{node}\n---\n{cluster}\n")
 }
+
+const LIST: &str = "get configmaps,events,namespaces -o name";
+
+/// The members accept every certificate of their CA, and the tool must do the same.
+const TOOL_TLS: &str = r#"
+[tls]
+domain = "mini-etcd.internal"
+authorities = "n1/pki/etcd/ca.crt"
+certificate = "n1/pki/apiserver-etcd-client.crt"
+key = "n1/pki/apiserver-etcd-client.key"
+identities = { "*" = "all" }
+"#;
 
 const API_VERSION: &str = "kubeadm.k8s.io/v1beta4";
 

@@ -1,47 +1,46 @@
-//! The port of `--http`: the probes and metrics of the node, with those of the partitions.
+//! Shows operators all partitions of a broker as one part of its host.
 
 use std::sync::{Arc, OnceLock};
 
-use prometheus_client::encoding::text::encode_registry;
+use futures::future::{BoxFuture, FutureExt as _, ready};
+use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Metric, Registry};
-use quorate::Node;
-use quorate_systems::Probes;
+use quorate::quorate_host::{MemberChange, Operable, PartStatus};
 
+use crate::api::brokers;
 use crate::broker::Broker;
-use crate::catalog::Catalog;
 use crate::partition::{Partition, View};
 
-#[derive(Clone)]
-pub(crate) struct Probed {
-    pub(crate) node: Node<Catalog>,
-    /// Empty until the broker serves clients.
-    pub(crate) broker: Arc<OnceLock<Arc<Broker>>>,
-}
+/// Empty until the broker serves clients.
+pub(crate) struct PartitionsPart(pub(crate) Arc<OnceLock<Arc<Broker>>>);
 
-impl Probes for Probed {
-    async fn liveness(&self) -> Result<(), String> {
-        self.node.status().await.map(drop).map_err(|error| error.to_string())
+impl Operable for PartitionsPart {
+    fn status(&self, mut status: PartStatus) -> BoxFuture<'_, PartStatus> {
+        let Some(broker) = self.0.get() else {
+            status.set_unready(STARTING);
+            return ready(status).boxed();
+        };
+
+        let replicas = broker.topology().logs_at(broker.id).count();
+        status.summary = format!("has {replicas} replicas, and leads {}", leaders(broker).len());
+        // A problem leaves the part ready, because the other partitions still need their clients.
+        status.warnings.extend(broker.problems.lock().values().take(WARNINGS_MAX).cloned());
+        ready(status).boxed()
     }
 
-    async fn readiness(&self) -> Result<String, String> {
-        let health = self.node.health().await;
-        if !health.is_ready {
-            return Err(health.reason.unwrap_or_default());
+    fn metrics(&self) -> BoxFuture<'_, String> {
+        match self.0.get() {
+            Some(broker) => metrics_of(broker).boxed(),
+            None => ready(String::new()).boxed(),
         }
-        let broker = self.broker.get().ok_or("the broker is starting")?;
-        // The other partitions still need their clients.
-        let remark = health.reason.or_else(|| broker.problems.lock().values().next().cloned());
-        Ok(remark.map_or_else(|| "ok".to_owned(), |remark| format!("ok, but {remark}")))
     }
 
-    async fn metrics(&self) -> Result<String, String> {
-        let of_node = self.node.metrics().await.map_err(|error| error.to_string())?;
-        match self.broker.get() {
-            Some(broker) => Ok(metrics_of(broker).await + &of_node),
-            None => Ok(of_node),
-        }
+    /// A change of the catalog alone would leave the partitions on a removed broker.
+    fn change(&self, change: &MemberChange) -> Option<BoxFuture<'_, Result<(), String>>> {
+        let change = change.clone();
+        Some(Box::pin(async move { brokers::change(self.0.get().ok_or(STARTING)?, change).await }))
     }
 }
 
@@ -54,8 +53,8 @@ async fn metrics_of(broker: &Broker) -> String {
             _ => lagging += 1,
         }
     }
-    let mut leaders: Vec<Arc<Partition>> = broker.partitions.read().values().cloned().collect();
-    leaders.retain(|partition| partition.leader_view().is_ok());
+
+    let leaders = leaders(broker);
     let problems = broker.problems.lock().len();
     let moving = topology.logs.values().filter(|log| log.is_moving()).count();
     let gauges = [
@@ -77,8 +76,14 @@ async fn metrics_of(broker: &Broker) -> String {
 
     let mut text = String::new();
     // Writing to a `String` cannot fail.
-    _ = encode_registry(&mut text, &registry);
+    _ = encode(&mut text, &registry);
     text
+}
+
+fn leaders(broker: &Broker) -> Vec<Arc<Partition>> {
+    let mut leaders: Vec<Arc<Partition>> = broker.partitions.read().values().cloned().collect();
+    leaders.retain(|partition| partition.leader_view().is_ok());
+    leaders
 }
 
 fn offsets(leaders: &[Arc<Partition>], read: fn(&View) -> i64) -> impl Metric + use<> {
@@ -90,3 +95,8 @@ fn offsets(leaders: &[Arc<Partition>], read: fn(&View) -> i64) -> impl Metric + 
     }
     family
 }
+
+const STARTING: &str = "the broker is starting";
+
+/// A failed disk gives each of thousands of partitions the same problem.
+const WARNINGS_MAX: usize = 3;

@@ -1,22 +1,23 @@
-//! The probes and metrics of `--http`.
+//! Shows operators the store of a node as one part of its host.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
-use prometheus_client::encoding::text::encode;
+use futures::future::BoxFuture;
+use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
+use quorate::quorate_host::{MemberChange, Operable, PartStatus};
 use quorate_replication::leaderless::{Condition, Stats, Status};
-use quorate_systems::Probes;
 
 use crate::directory::ROWS;
 use crate::error::Error;
 use crate::node::Node;
 
-#[derive(Clone)]
-pub(crate) struct Probed(pub(crate) Arc<Node>);
+/// Empty until the node has opened its logs.
+pub(crate) struct RowsPart(pub(crate) Arc<OnceLock<Arc<Node>>>);
 
 /// The requests of clients.
 #[derive(Clone, Copy, Default)]
@@ -39,35 +40,62 @@ impl Counters {
     }
 }
 
-impl Probes for Probed {
-    /// The process ends if one of its tasks does.
-    async fn liveness(&self) -> Result<(), String> {
-        Ok(())
+impl Operable for RowsPart {
+    fn status(&self, mut status: PartStatus) -> BoxFuture<'_, PartStatus> {
+        Box::pin(async {
+            match self.0.get() {
+                Some(node) => describe(node, &mut status).await,
+                None => status.set_unready(OPENING),
+            }
+            status
+        })
     }
 
-    async fn readiness(&self) -> Result<String, String> {
-        let Self(node) = self;
-        node.check_readiness().await?;
+    fn metrics(&self) -> BoxFuture<'_, String> {
+        Box::pin(async {
+            let mut text = String::new();
+            let Some(node) = self.0.get() else { return text };
+            let mut registry = Registry::with_prefix("cassandra");
+            register_node(&mut registry, node);
+            // An overloaded store gives no answer.
+            if let Ok((status, stats)) = node.replica.measure().await {
+                register_store(&mut registry, &status, &stats);
+            }
 
-        let metadata = node.metadata().map_err(|error| error.to_string())?;
-        let down = node.down_members(&metadata);
-        let mut remarks: Vec<_> = down.iter().map(|id| format!("{id} is down")).collect();
-        remarks.extend(node.warnings());
-        remarks.extend(node.describe_move(&metadata));
-        Ok(if remarks.is_empty() { "ok".into() } else { format!("ok, but {}", remarks.join("; ")) })
+            // Writing to a `String` cannot fail.
+            _ = encode(&mut text, &registry);
+            text
+        })
     }
 
-    async fn metrics(&self) -> Result<String, String> {
-        let Self(node) = self;
-        let (status, stats) =
-            node.replica.measure().await.map_err(|_| "the store is overloaded")?;
-        let mut registry = Registry::with_prefix("cassandra");
-        register_node(&mut registry, node);
-        register_store(&mut registry, &status, &stats);
-        let mut text = String::new();
-        encode(&mut text, &registry).map_err(|error| error.to_string())?;
-        Ok(text)
+    /// Reads and writes continue without a leader of the catalog.
+    fn decides_readiness(&self) -> bool {
+        true
     }
+
+    /// The voters of Raft follow the ring, so the host must never change them itself.
+    fn change(&self, change: &MemberChange) -> Option<BoxFuture<'_, Result<(), String>>> {
+        let change = change.clone();
+        Some(Box::pin(async move {
+            let MemberChange::Remove { node: id, .. } = change else {
+                return Err(JOINS_ITSELF.to_owned());
+            };
+            self.0.get().ok_or(OPENING)?.remove(id).await.map_err(|error| error.to_string())
+        }))
+    }
+}
+
+async fn describe(node: &Node, status: &mut PartStatus) {
+    if let Err(problem) = node.check_readiness().await {
+        status.set_unready(problem);
+    }
+    let Ok(metadata) = node.metadata() else { return };
+
+    status.members = metadata.members.keys().copied().collect();
+    status.summary = format!("has {} keys", node.replica.status().keys);
+    status.warnings.extend(node.down_members(&metadata).iter().map(|id| format!("{id} is down")));
+    status.warnings.extend(node.warnings());
+    status.warnings.extend(node.describe_move(&metadata));
 }
 
 fn register_node(registry: &mut Registry, node: &Node) {
@@ -115,3 +143,7 @@ fn register_store(registry: &mut Registry, status: &Status, stats: &Stats) {
     counter("exchanged", "Keys from anti-entropy and moves", stats.exchanged_keys);
     counter("streamed_bytes", "Bytes from anti-entropy and moves", stats.exchanged_bytes);
 }
+
+const OPENING: &str = "the node is opening its logs";
+const JOINS_ITSELF: &str = "a node of mini-cassandra joins by itself: start it with --seed, and \
+    the --listen address of a member";

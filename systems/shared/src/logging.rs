@@ -1,0 +1,154 @@
+//! The log of a server: the events of the library and its own, on the standard error.
+//!
+//! A thread of its own writes the lines. A reader that stalls, such as a paused terminal, would
+//! otherwise block the thread that sends the heartbeats.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::thread;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use tracing::Level;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt as _;
+
+/// The least important events that are logged.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum LogLevel {
+    Debug,
+    Info,
+    Warn,
+    /// The aliases are levels of etcd.
+    #[value(aliases = ["panic", "fatal"])]
+    Error,
+}
+
+/// The way to the thread of the log. Dropping it waits briefly for the last lines.
+pub(crate) struct Log(Queue);
+
+#[derive(Clone)]
+struct Queue {
+    sender: SyncSender<Entry>,
+    /// The lines that have found no room since the last report of that.
+    dropped: Arc<AtomicU64>,
+}
+
+enum Entry {
+    Line(Vec<u8>),
+    /// Dropped once all earlier lines are written.
+    Flush(#[expect(dead_code, reason = "only its drop matters")] mpsc::Sender<()>),
+}
+
+impl Log {
+    /// Sends the events of this process to the standard error. Without a `level`, it leaves out
+    /// elections and connections.
+    pub(crate) fn start(level: Option<LogLevel>) -> io::Result<Self> {
+        let queue = Queue::start(io::stderr())?;
+        let filter = match level {
+            Some(LogLevel::Debug) => Targets::new().with_default(Level::DEBUG),
+            Some(LogLevel::Info) => Targets::new().with_default(Level::INFO),
+            Some(LogLevel::Warn) => Targets::new().with_default(Level::WARN),
+            Some(LogLevel::Error) => Targets::new().with_default(Level::ERROR),
+            // The longest prefix of a target decides.
+            None => Targets::new()
+                .with_default(Level::INFO)
+                .with_target("quorate", Level::WARN)
+                .with_target("quorate_host", Level::ERROR)
+                .with_target("quorate_transport", Level::ERROR),
+        };
+
+        let writer = queue.clone();
+        let subscriber = tracing_subscriber::fmt()
+            .with_max_level(Level::DEBUG)
+            .with_target(false)
+            .with_writer(move || writer.clone())
+            .finish()
+            .with(filter);
+        tracing::subscriber::set_global_default(subscriber).map_err(io::Error::other)?;
+        Ok(Self(queue))
+    }
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        self.0.wait_for_lines(LAST_LINES_WITHIN);
+    }
+}
+
+impl Queue {
+    fn start(out: impl Write + Send + 'static) -> io::Result<Self> {
+        let (sender, entries) = mpsc::sync_channel(LINES_MAX);
+        let queue = Self { sender, dropped: Arc::default() };
+
+        let dropped = Arc::clone(&queue.dropped);
+        let write = move || write_lines(&entries, &dropped, out);
+        thread::Builder::new().name("log".to_owned()).spawn(write)?;
+        Ok(queue)
+    }
+
+    fn wait_for_lines(&self, timeout: Duration) {
+        let (flush, flushed) = mpsc::channel();
+        // If the queue is full, this drops `flush`, and nothing is awaited.
+        _ = self.sender.try_send(Entry::Flush(flush));
+        _ = flushed.recv_timeout(timeout);
+    }
+}
+
+/// The subscriber writes each event in one call.
+impl Write for Queue {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if self.sender.try_send(Entry::Line(line.to_vec())).is_err() {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Errors are ignored, because a server must outlive the reader of its log.
+fn write_lines(entries: &Receiver<Entry>, dropped: &AtomicU64, mut out: impl Write) {
+    for entry in entries {
+        if let Entry::Line(line) = &entry {
+            _ = out.write_all(line);
+        }
+        let count = dropped.swap(0, Ordering::Relaxed);
+        if count > 0 {
+            _ = writeln!(out, "{count} lines are missing, because the log was read too slowly");
+        }
+    }
+}
+
+/// About a MiB.
+const LINES_MAX: usize = 4096;
+
+const LAST_LINES_WITHIN: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stalled_reader_blocks_no_writer_and_learns_of_the_missing_lines() {
+        let (reader, writer) = io::pipe().unwrap();
+        let mut queue = Queue::start(writer).unwrap();
+        let line = format!("{}\n", "x".repeat(1000));
+        for _ in 0..2 * LINES_MAX {
+            queue.write_all(line.as_bytes()).unwrap();
+        }
+        drop(queue);
+
+        let text = io::read_to_string(reader).unwrap();
+        let counts = text.lines().map(|line| match line.split_once(" lines are missing") {
+            Some((count, _)) => count.parse().unwrap(),
+            None => 1,
+        });
+        assert_eq!(counts.sum::<usize>(), 2 * LINES_MAX);
+        assert!(text.contains("lines are missing"));
+    }
+}
