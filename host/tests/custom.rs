@@ -71,12 +71,12 @@ async fn a_custom_part_connects_through_its_host_and_answers_only_nodes() {
     let (second_host, second) = start(&site, 2, &authority, Logs::default()).await;
 
     let [first_tcp, second_tcp] = [&first, &second].map(|part| part.start_tcp(|_| {}).unwrap());
-    first.set_peer(&first_tcp, NodeId(2), &site.address(2).to_string());
-    second.set_peer(&second_tcp, NodeId(1), &site.address(1).to_string());
+    first.set_peer(&first_tcp, NodeId(2), &site.address(2));
+    second.set_peer(&second_tcp, NodeId(1), &site.address(1));
     until(async || first_tcp.is_connected(NodeId(2))).await;
 
     let _server = first.serve(|request| ready(request.body), |_| {});
-    let address = site.address(1).to_string();
+    let address = site.address(1);
     let call = async |client: rpc::Client| client.call(Bytes::from("tea"), TIMEOUT).await.unwrap();
     assert_eq!(call(second.client(&address, |_| {})).await.body, "tea");
 

@@ -41,6 +41,12 @@ async fn until_hosts(host: &Host, expected: &[u64]) {
     .await;
 }
 
+async fn until_reason(host: &Host, text: &str) {
+    let has_text = |reason: &String| reason.contains(text);
+    wait_async::until(async || host.status().await.parts[0].reason.as_ref().is_some_and(has_text))
+        .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_main_part_works_with_standalone_peers_even_after_the_loss_of_its_disk() {
     let site = Site::new();
@@ -117,6 +123,8 @@ async fn hosts_that_wait_for_a_restored_part_neither_bootstrap_nor_hold_it() {
     let has_met = |status: &quorate::Status| status.to_string().contains("has the founders []");
     until(&empty, |status| status.identity.is_some() || has_met(status)).await;
     assert_eq!(second.summary().identity, None);
+    until_reason(&empty_host, "a backup was restored at n2, but not here").await;
+    until_reason(&second_host, "it waits for the restored data from n1").await;
     assert_eq!(empty.summary().identity, None);
 
     empty_host.stop().await;
@@ -147,6 +155,8 @@ async fn a_restored_part_does_not_add_a_removed_member_again() {
     let (third_host, third) = start(&site, config(3)).await;
     until_voter(&third).await;
     wait_async::until(async || !site.path(1).join("REGROW").exists()).await;
+    let status = first_host.status().await.to_string();
+    assert!(status.contains("needs this node until the others have copies"), "{status}");
 
     with_majority(|| third.remove(NodeId(2))).await;
     until_hosts(&first_host, &[1, 3]).await;

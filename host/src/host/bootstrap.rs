@@ -180,6 +180,32 @@ impl View {
         })
     }
 
+    /// Returns why the empty main part `name` finds no cluster, if a restore is the cause.
+    pub(super) fn why_restore_stalls(&self, name: &str) -> Option<String> {
+        if self.surveys().any(|survey| survey.catalog.identity.is_some()) {
+            return None;
+        }
+        let is_restored = |survey: &&Survey| survey.catalog.restored.contains_key(name);
+        let restored: BTreeSet<NodeId> =
+            self.surveys().filter(is_restored).map(|it| it.node).collect();
+        if restored.is_empty() {
+            return None;
+        }
+
+        if !restored.contains(&self.own.node) {
+            return Some(format!(
+                "a backup was restored at {}, but not here: empty the directory of this host, and \
+                 restore the same backup",
+                list(&restored)
+            ));
+        }
+        let first = self.hosts.first()?;
+        Some(format!(
+            "it waits for the restored data from {first}: start that host, and a majority of all, \
+             with the same backup"
+        ))
+    }
+
     /// Returns a peer that was started as the survivor of the part `name`.
     pub(super) fn other_survivor(&self, name: &str) -> Option<NodeId> {
         let survives = |survey: &&Survey| {

@@ -60,6 +60,7 @@ impl Shared {
         if self.context.catalog.lock().identity != identity {
             self.set_identity(identity).await;
         }
+        self.context.set_warning("restore", self.why_main_part_waits(name));
 
         // A restored part begins alone, and needs the hosts of the settings to add the others.
         if !main.part.0.pending_members.lock().is_empty() {
@@ -72,6 +73,17 @@ impl Shared {
         self.context.main_part_hosts.lock().members = members;
         self.report_new_hosts();
         self.surveyor.ask_soon();
+    }
+
+    /// Returns why the part `name` finds no cluster, if it is the main part and a restore is the
+    /// cause. The part itself would blame its settings or the network.
+    pub(super) fn why_main_part_waits(&self, name: &str) -> Option<String> {
+        let has_identity = self.context.catalog.lock().identity.is_some();
+        if has_identity || !self.context.config.is_main_part(name) {
+            return None;
+        }
+        self.running_part(name).ok()?;
+        self.view().why_restore_stalls(name)
     }
 
     /// Leaves the pending members that Raft lists to Raft, which completes their addition. The host

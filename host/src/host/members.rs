@@ -11,12 +11,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_core::NodeId;
 
-use super::admin::{AdminError, Request, Selection, Statuses};
+use super::admin::{AdminError, Request, Selection, Statuses, call, connect};
 use super::bootstrap::list;
 use super::context::Network;
 use super::status::STOPPED;
 use super::tunnel::check_address;
-use super::{Host, MemberChange, Members, Shared};
+use super::{Host, HostStatus, MemberChange, Members, Shared};
 
 impl Host {
     /// Adds the running host `node` to the cluster and its parts, or changes the address of a host.
@@ -59,6 +59,7 @@ impl Shared {
             self.open_changes.fetch_sub(1, Ordering::Relaxed);
         });
 
+        self.wait_for_start(&change).await;
         let mut statuses = self.statuses().await;
         if let Some(reason) = self.view().why_not_established() {
             return Err(reason);
@@ -100,6 +101,36 @@ impl Shared {
             self.store_change(&change).await?;
         }
         Ok(report)
+    }
+
+    /// Waits briefly while this host or a new one is starting, because a script asks for the change
+    /// right after it has started them. The later checks report a host that takes longer.
+    async fn wait_for_start(self: &Arc<Self>, change: &MemberChange) {
+        let MemberChange::Add { node, address } = change else { return };
+        let runtime = &self.context.runtime;
+        let started = async {
+            while self.is_starting(*node, address.trim()).await {
+                runtime.sleep(START_POLL_INTERVAL).await;
+            }
+        };
+        runtime.within(START_WITHIN, started).await;
+    }
+
+    async fn is_starting(&self, node: NodeId, address: &str) -> bool {
+        if self.view().why_not_established().is_some() {
+            return true;
+        }
+        if node == self.context.config.node || check_address(address).is_err() {
+            return false;
+        }
+
+        let context = &self.context;
+        let client = connect(&context.peer_runtime, address, context.security.peer_rpc_config());
+        match call::<HostStatus>(&client, &Request::Status, START_WITHIN).await {
+            Ok(status) => status.parts.is_empty() || !status.unopened.is_empty(),
+            // Its port is not open yet.
+            Err(_) => true,
+        }
     }
 
     /// Leaves the whole change to a custom part, if one takes it.
@@ -280,6 +311,11 @@ fn outcome_of(change: &MemberChange) -> String {
         MemberChange::Remove { node, .. } => format!("{node} is not a member"),
     }
 }
+
+/// Enough for an empty host to open its parts. A mistyped address costs this time.
+const START_WITHIN: Duration = Duration::from_secs(5);
+
+const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long to wait for a peer to copy a change. A slower peer gets it in its next survey.
 const COPY_WITHIN: Duration = Duration::from_secs(15);

@@ -18,7 +18,7 @@ use crate::http::{HttpPort, Page, Pages, respond};
 ///
 /// | path | answer |
 /// |---|---|
-/// | `/metrics` | [`Host::metrics`], in OpenMetrics if the caller accepts that |
+/// | `/metrics` | [`Host::metrics`], in `OpenMetrics` if the caller accepts that |
 /// | `/livez` | 503 if a part has failed or hangs, so that a restart may help |
 /// | `/readyz` | 503 unless all parts can serve requests |
 /// | `/livez/NAME`, `/readyz/NAME` | the same for one part, if the service can do without others |
@@ -121,7 +121,7 @@ fn verdict(problems: impl Iterator<Item = String>) -> Page {
     }
 }
 
-/// Converts the text format of Prometheus. In OpenMetrics, the comments of a counter lack the
+/// Converts the text format of Prometheus. In `OpenMetrics`, the comments of a counter lack the
 /// suffix `_total`, and a line marks the end.
 fn to_open_metrics(text: &str) -> String {
     let counters: BTreeSet<&str> = text

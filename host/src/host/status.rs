@@ -119,6 +119,13 @@ impl Shared {
         attached
             .retain(|entry| is_selected(entry.part.name()) && !opening.contains(entry.part.name()));
         let mut parts = join_all(attached.iter().map(Attached::status)).await;
+        for part in parts.iter_mut().filter(|part| part.is_live && !part.is_ready) {
+            if let Some(reason) = self.why_main_part_waits(&part.name) {
+                part.reason = Some(reason);
+                part.warnings.clear();
+                part.unreachable.clear();
+            }
+        }
 
         // A part that is still opening counts as live, or a supervisor would restart the process
         // during a long replay.

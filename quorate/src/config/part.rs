@@ -67,6 +67,13 @@ impl Config {
         }
     }
 
+    /// Returns whether the node was restored, and must serve nothing until its host releases it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_restore_unconfirmed(&self) -> bool {
+        self.part.as_ref().is_some_and(Part::is_restore_unconfirmed)
+    }
+
     /// Returns why the host keeps the node from its peers.
     pub(crate) fn hold_reason(&self) -> Option<String> {
         Some(format!("the part is held: {}", self.part.as_ref()?.hold_reason()?))

@@ -24,6 +24,7 @@ use crate::server::files::Files;
 use crate::server::part::NodeOperations;
 use crate::server::running::Runner;
 use crate::server::service::Authorizer;
+use crate::server::service::Backend as _;
 use crate::server::{Driver, Server, Sockets};
 use crate::state::backlog::Backlogs;
 use crate::{ClusterId, Config, Reason, StartError, Status, StopError};
@@ -58,6 +59,7 @@ impl<R: Ranges> Running<R> {
             backend: Arc::clone(&self.backend),
             ending: self.ending.clone(),
             before_stop: None,
+            awaits_copies: self.backend.config().is_restore_unconfirmed().into(),
             _alive: Arc::clone(&self.presence),
         };
         let host = opening.attach(operations).await.map_err(StartError::Host)?;

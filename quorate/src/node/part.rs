@@ -109,6 +109,7 @@ fn operations_of(owner: &Owner, before_stop: Option<BeforeStop>) -> NodeOperatio
         backend: Arc::clone(&owner.node),
         ending: owner.node.ending(),
         before_stop,
+        awaits_copies: owner.node.config.is_restore_unconfirmed().into(),
         _alive: Arc::clone(&owner.alive),
     }
 }

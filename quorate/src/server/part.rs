@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::io::Read;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::channel::oneshot;
@@ -29,6 +30,8 @@ pub(crate) struct NodeOperations<B> {
     pub(crate) backend: Arc<B>,
     pub(crate) ending: Ending,
     pub(crate) before_stop: Option<BeforeStop>,
+    /// Whether this run has begun with a restore, whose data may still have no other copy.
+    pub(crate) awaits_copies: AtomicBool,
     /// Keeps the driver running.
     pub(crate) _alive: Arc<oneshot::Sender<()>>,
 }
@@ -103,6 +106,25 @@ pub(super) async fn report_release(backend: &impl Backend) {
 }
 
 impl<B: Backend> NodeOperations<B> {
+    /// Returns a warning until a restored part can do without this node. Its other members count
+    /// as added before they have the data.
+    fn lack_of_copies(&self, status: &Status) -> Option<String> {
+        // With fewer than three members, the part never can.
+        if !self.awaits_copies.load(Ordering::Relaxed) || status.membership.nodes().count() < 3 {
+            return None;
+        }
+
+        let has_copies = match status.shards {
+            Some(counts) => counts.critical == Some(0),
+            None => status.membership.voters.len() >= 3,
+        };
+        if has_copies {
+            self.awaits_copies.store(false, Ordering::Relaxed);
+            return None;
+        }
+        Some("it was restored here, and needs this node until the others have copies".to_owned())
+    }
+
     async fn change_member(&self, member: Member, is_forced: bool) -> Result<(), ClientError> {
         let config = self.backend.config();
         let patience = config.request_timeout;
@@ -149,7 +171,10 @@ impl<B: Backend> Operations for NodeOperations<B> {
                 part.set_unready(health.reason.unwrap_or_default());
             }
             match self.backend.status().await {
-                Ok(status) => describe(status, &mut part),
+                Ok(status) => {
+                    part.warnings.extend(self.lack_of_copies(&status));
+                    describe(status, &mut part);
+                }
                 Err(error) => part.set_unready(error.to_string()),
             }
             part

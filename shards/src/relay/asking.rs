@@ -203,6 +203,11 @@ impl Relay {
 
     /// Sends the request, unless an attempt at the right node is running.
     fn dispatch(&mut self, id: u64, open: &mut Open) {
+        // A cluster of one needs no connections, so the hold of its host alone would not stop it.
+        if self.joining.is_restore_unconfirmed {
+            return;
+        }
+
         if let Some(expired) = open.attempt.take_if(|attempt| attempt.ends_at <= self.now) {
             // A search is short, and on a slow link its answer shows that the attempt has arrived.
             self.routes.forget_leader(&open.key, expired.node);

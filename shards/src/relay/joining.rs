@@ -32,6 +32,14 @@ pub(super) struct Joining {
     is_adopting: bool,
     /// When its host has let the node connect.
     released_at: Option<Instant>,
+    /// Whether this node was restored, and its host has yet to confirm that with the others.
+    pub(super) is_restore_unconfirmed: bool,
+}
+
+impl Joining {
+    pub(super) fn new(config: &quorate::Config) -> Self {
+        Self { is_restore_unconfirmed: config.is_restore_unconfirmed(), ..Self::default() }
+    }
 }
 
 impl Relay {
@@ -43,6 +51,8 @@ impl Relay {
     /// Begins the wait for a former cluster again: no member could call a part that was held.
     pub(crate) const fn handle_release(&mut self, now: Instant) {
         self.joining.released_at = Some(now);
+        self.joining.is_restore_unconfirmed = false;
+        self.asking.is_review_due = true;
     }
 
     /// Returns the time since which peers can call this node.

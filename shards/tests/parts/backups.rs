@@ -196,7 +196,13 @@ fn the_backup_of_hosts_has_their_sharded_parts() {
             world.lose_all_disks(id);
             world.builder(id).restore(Cursor::new(&file), &[]).unwrap();
         }
-        let [first, second, _third] = [1, 2, 3].map(start);
+
+        // The former cluster might still run at the other two hosts.
+        let first = start(1);
+        assert!(world.run(first.0.add(2)).is_err(), "{kind:?}");
+        assert!(world.run(first.0.count()).is_err(), "{kind:?}");
+
+        let [second, _third] = [2, 3].map(start);
         world.pass(30);
         world.crash(1, first);
         world.run(second.0.add(1)).unwrap();

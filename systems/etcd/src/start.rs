@@ -85,6 +85,8 @@ async fn start_member(
     ports: &mut Ports,
 ) -> Result<(Arc<Member>, JoinSet<()>), Failure> {
     let address = site.reachable_address()?;
+    // With etcd's own flags for TLS, the ports for clients alone decide, as in etcd.
+    let needs_certificate = site.requires_tls() && arguments.common.peer_tls.is_none();
     let host = site.start_host().await?;
     let Site { config, listener, .. } = site;
     let ports = ports.take(listener);
@@ -94,6 +96,7 @@ async fn start_member(
         name: arguments.name.clone().unwrap_or_else(|| format!("n{:x}", config.node.0)),
         client_urls: arguments.client_urls.clone().unwrap_or_else(|| own_url.to_string()),
         has_peer_tls: config.tls.is_some(),
+        may_clients_change_members: !needs_certificate || arguments.authenticates_clients(),
         quota_bytes: arguments.quota_backend_bytes,
         history_bytes: arguments.history_bytes,
         max_client_requests: arguments.max_client_requests.into(),

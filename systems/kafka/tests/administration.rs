@@ -1,7 +1,11 @@
 //! The services of the host: TLS, changes of the members, and backups.
 
-use quorate_systems::administration;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::UnregisterBrokerRequest;
+use mini_kafka::client;
+use quorate_systems::{Cluster, administration};
 
+use crate::kit::{PROGRAM, bounded};
 use crate::releases::Brokers;
 
 #[test]
@@ -12,4 +16,13 @@ fn peers_and_administrators_with_wrong_certificates_are_refused_and_logged() {
 #[test]
 fn an_administrator_grows_and_shrinks_the_cluster() {
     administration::grow_and_shrink::<Brokers>().unwrap();
+}
+
+#[tokio::test]
+async fn a_client_without_a_certificate_changes_no_broker_under_tls() {
+    let certificates = administration::Certificates::issue().unwrap();
+    let cluster = Cluster::found(PROGRAM, 2, &certificates.arguments()).unwrap();
+    let request = UnregisterBrokerRequest::default().with_broker_id(2.into());
+    let response = bounded(client::call(cluster.address(1), &request)).await.unwrap();
+    assert_eq!(response.error_code, ResponseError::ClusterAuthorizationFailed.code());
 }

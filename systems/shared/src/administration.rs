@@ -7,7 +7,7 @@ mod certificates;
 
 use std::fs;
 
-use quorate::{Client, ClientConfig, TlsConfig};
+use quorate::TlsConfig;
 use quorate_harness::wait;
 
 pub use self::administrator::Administrator;
@@ -73,7 +73,9 @@ pub fn grow_and_shrink<S: Subject>() -> Result<(), Failure> {
     // The flags of the first three nodes never name the fourth.
     cluster.add(4, Ports::reserve(2)?);
     cluster.start(4, &[&arguments[..], &["--join"]].concat())?;
-    insist(async || Administrator::connect(&cluster, 2, Some(&tls)).await?.add(&cluster, 4).await)?;
+    attempt(async || {
+        Administrator::connect(&cluster, 2, Some(&tls)).await?.add(&cluster, 4).await
+    })?;
     expect_hosts(&cluster, 3, Some(&tls), &[1, 2, 3, 4])?;
 
     // The node ends, but must answer first.
@@ -130,7 +132,6 @@ pub fn back_up_and_restore<S: Subject>() -> Result<(), Failure> {
     for id in nodes.ids() {
         nodes.expect_items::<S>(id, &acknowledged)?;
     }
-    insist(async || expect_copies(&cluster).await)?;
     expect_refusal(cluster.start(1, &arguments), "leave out --restore")?;
     cluster.start(1, S::ARGUMENTS)?;
     insist(async || S::write(nodes.target(1), LATER_ITEM).await)?;
@@ -140,6 +141,9 @@ pub fn back_up_and_restore<S: Subject>() -> Result<(), Failure> {
     fs::remove_dir_all(cluster.directory(1))?;
     cluster.start(1, &arguments)?;
     expect_line(&cluster, 1, 0, "its former cluster runs at")?;
+    if attempt(async || S::write(nodes.target(1), LATER_ITEM - 1).await).is_ok() {
+        return Err("the held node has acknowledged a write".into());
+    }
     nodes.expect_items::<S>(2, &[LATER_ITEM])?;
     Ok(())
 }
@@ -194,22 +198,6 @@ fn expect_now(
         if status.parts.is_empty() || !is_settled {
             return Err(status.to_string());
         }
-    }
-    Ok(())
-}
-
-/// Fails until the three nodes have so many copies that the first one may stop.
-async fn expect_copies(cluster: &Cluster) -> Result<(), Failure> {
-    let statuses = Administrator::connect(cluster, 1, None).await?.statuses().await?;
-    let mut parts = statuses.into_values().flatten().flat_map(|host| host.parts);
-    let main_part = parts.find(|part| part.kind != "custom").ok_or("no part has Raft")?;
-
-    let mut config = ClientConfig::new([cluster.peer_address(1)]);
-    config.part = Some(main_part.name);
-    let status = Client::<()>::new(config)?.status().await?;
-    let has_all_ranges = status.shards.is_none_or(|it| it.critical == Some(0) && it.changing == 0);
-    if status.membership.voters.len() < 3 || !has_all_ranges {
-        return Err(format!("copies are missing: {status}").into());
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! A thread of its own writes the lines. A reader that stalls, such as a paused terminal, would
 //! otherwise block the thread that sends the heartbeats.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,8 +12,9 @@ use std::thread;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use tracing::Level;
-use tracing_subscriber::filter::Targets;
+use tokio::time::Instant;
+use tracing::{Level, Metadata};
+use tracing_subscriber::filter::{Targets, filter_fn};
 use tracing_subscriber::layer::SubscriberExt as _;
 
 /// The least important events that are logged.
@@ -42,9 +44,13 @@ enum Entry {
     Flush(#[expect(dead_code, reason = "only its drop matters")] mpsc::Sender<()>),
 }
 
+/// The reasons for refused connections that were logged recently, each with its time.
+#[derive(Default)]
+struct Refusals(BTreeMap<String, Instant>);
+
 impl Log {
     /// Sends the events of this process to the standard error. Without a `level`, it leaves out
-    /// elections and connections.
+    /// first starts, elections and connections.
     pub(crate) fn start(level: Option<LogLevel>) -> io::Result<Self> {
         let queue = Queue::start(io::stderr())?;
         let filter = match level {
@@ -66,7 +72,8 @@ impl Log {
             .with_target(false)
             .with_writer(move || writer.clone())
             .finish()
-            .with(filter);
+            .with(filter)
+            .with(filter_fn(move |event| level.is_some() || !is_about_first_start(event)));
         tracing::subscriber::set_global_default(subscriber).map_err(io::Error::other)?;
         Ok(Self(queue))
     }
@@ -97,6 +104,26 @@ impl Queue {
     }
 }
 
+impl Refusals {
+    /// A refused peer dials several times a second, for as long as it waits to be added or has the
+    /// wrong certificate.
+    fn is_repetition(&mut self, line: &str, now: Instant) -> bool {
+        let refusal = line.split_once("connection refused side=").map(|(_, fields)| fields);
+        let Some((_, reason)) = refusal.and_then(|fields| fields.split_once("reason=")) else {
+            return false;
+        };
+
+        self.0.retain(|_, logged_at| now - *logged_at < REFUSAL_INTERVAL);
+        if self.0.contains_key(reason) {
+            return true;
+        }
+        if self.0.len() < REASONS_MAX {
+            self.0.insert(reason.to_owned(), now);
+        }
+        false
+    }
+}
+
 /// The subscriber writes each event in one call.
 impl Write for Queue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
@@ -111,10 +138,18 @@ impl Write for Queue {
     }
 }
 
+/// Recognizes the event `started without data`.
+fn is_about_first_start(event: &Metadata<'_>) -> bool {
+    event.fields().field("is_founder").is_some()
+}
+
 /// Errors are ignored, because a server must outlive the reader of its log.
 fn write_lines(entries: &Receiver<Entry>, dropped: &AtomicU64, mut out: impl Write) {
+    let mut refusals = Refusals::default();
     for entry in entries {
-        if let Entry::Line(line) = &entry {
+        if let Entry::Line(line) = &entry
+            && !refusals.is_repetition(&String::from_utf8_lossy(line), Instant::now())
+        {
             _ = out.write_all(line);
         }
         let count = dropped.swap(0, Ordering::Relaxed);
@@ -127,11 +162,32 @@ fn write_lines(entries: &Receiver<Entry>, dropped: &AtomicU64, mut out: impl Wri
 /// About a MiB.
 const LINES_MAX: usize = 4096;
 
+/// The time between two lines about refusals with the same reason.
+const REFUSAL_INTERVAL: Duration = Duration::from_secs(10);
+
+const REASONS_MAX: usize = 64;
+
 const LAST_LINES_WITHIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_is_logged_once_in_each_interval() {
+        let mut refusals = Refusals::default();
+        let start = Instant::now();
+        for (seconds, line, is_repetition) in [
+            (0, "connection refused side=node peer=a:1 reason=expired", false),
+            (1, "connection refused side=node peer=a:2 reason=expired", true),
+            (1, "connection refused side=node peer=a:3 reason=unknown", false),
+            (1, "host unreachable reason=expired", false),
+            (10, "connection refused side=node peer=a:4 reason=expired", false),
+        ] {
+            let now = start + Duration::from_secs(seconds);
+            assert_eq!(refusals.is_repetition(line, now), is_repetition, "{line}");
+        }
+    }
 
     #[test]
     fn a_stalled_reader_blocks_no_writer_and_learns_of_the_missing_lines() {

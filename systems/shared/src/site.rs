@@ -77,7 +77,7 @@ impl Site {
     pub fn check_empty(&self) -> Result<(), Failure> {
         let data = &self.config.data;
         if data.join("NODE").exists() {
-            let remedy = "leave out --restore, which is only for the first start of a cluster";
+            let remedy = "leave out --restore, or empty the directory to restore it";
             return Err(format!("{} has data already: {remedy}", data.display()).into());
         }
         Ok(())

@@ -4,7 +4,7 @@ use mini_sql::client::Connection;
 use quorate_systems::releases::{Subject, Target};
 use quorate_systems::{Failure, administration};
 
-use crate::kit::{PROGRAM, lines};
+use crate::kit::{PROGRAM, connect, lines, start};
 use crate::releases::query;
 
 #[test]
@@ -20,6 +20,13 @@ fn an_administrator_grows_and_shrinks_the_cluster() {
 #[test]
 fn a_backup_under_load_restores_all_that_was_acknowledged() {
     administration::back_up_and_restore::<Bank>().unwrap();
+}
+
+#[tokio::test]
+async fn a_client_without_a_certificate_changes_no_node_under_tls() {
+    let certificates = administration::Certificates::issue().unwrap();
+    let cluster = start(2, &certificates.arguments()).await;
+    assert_eq!(connect(&cluster, 1).await.error("ALTER CLUSTER REMOVE NODE 2").await, "42501");
 }
 
 /// Each item is a transfer between two accounts, which are in different ranges.

@@ -63,13 +63,16 @@ impl Statuses {
     /// Returns the status of the part `name` at `node`, or the reason why it is not live there.
     pub(crate) fn live_part(&self, node: NodeId, name: &str) -> Result<&PartStatus, String> {
         let host = self.0.get(&node).ok_or("no host has this id")?.as_ref()?;
+        let part = host.parts.iter().find(|part| part.name == name);
+        if host.unopened.contains(name) && part.is_some() {
+            return Err("it is still starting".into());
+        }
         if host.unopened.contains(name) {
             return Err(
                 "it has data, but is not open; delete the directory of a retired part".into()
             );
         }
-        let part =
-            host.parts.iter().find(|part| part.name == name).ok_or("the part is not open")?;
+        let part = part.ok_or("the part is not open")?;
         if part.is_live { Ok(part) } else { Err(part.reason.clone().unwrap_or_default()) }
     }
 }

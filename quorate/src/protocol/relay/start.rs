@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use quorate_consensus::raft::{self, Raft, Record, Recovered, RestoreError};
 use quorate_consensus::{Index, LogId, Membership, Term};
 use quorate_core::{Instant, NodeId, SplitMix64, StorageError};
-use quorate_host::internal::Part;
 
 use super::announcements::Announcements;
 use super::bootstrap::Bootstrap;
@@ -186,7 +185,7 @@ impl Relay {
             Raft::new(raft_config(&config), founders, 0, now).map_err(RestoreError::from)?;
         }
         let mut relay = Self {
-            is_restore_unconfirmed: config.part.as_ref().is_some_and(Part::is_restore_unconfirmed),
+            is_restore_unconfirmed: config.is_restore_unconfirmed(),
             config,
             limits,
             program,

@@ -198,8 +198,14 @@ async fn set_role(member: &Member, id: NodeId, address: &str, as_learner: bool) 
     }
 }
 
-/// Returns a status that includes all acknowledged changes of the members.
+/// Returns a status that includes all acknowledged changes of the members. Each change begins here,
+/// so this also refuses a client that may make none.
 async fn fresh_status(member: &Member) -> Result<Status> {
+    if !member.settings.may_clients_change_members {
+        tracing::warn!("refused to change the members for a client without a certificate");
+        return Err(tonic::Status::permission_denied(NEEDS_CERTIFICATE));
+    }
+
     member.read(Consistency::Linearizable, |_| ()).await?;
     member.status().await
 }
@@ -243,3 +249,6 @@ fn note_name(id: NodeId) -> String {
 
 /// The members that do not vote, including those that have not started.
 const LEARNERS_MAX: usize = 16;
+
+const NEEDS_CERTIFICATE: &str = "mini-etcd: with --tls-dir, a change of the members needs a \
+                                 certificate: use the tool `quorate`, or set --trusted-ca-file";

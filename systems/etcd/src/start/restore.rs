@@ -29,7 +29,7 @@ pub(super) enum Backup<'a> {
 }
 
 impl<'a> Backup<'a> {
-    /// Reads all of `file`, if this process needs it.
+    /// Reads all of `file`. Only the member with the lowest id must have a snapshot.
     pub(super) fn check(
         file: &'a Path,
         system: System,
@@ -42,7 +42,7 @@ impl<'a> Backup<'a> {
 
         let common = &arguments.common;
         let is_first = common.id == common.peers.iter().map(|(id, _)| *id).min();
-        if is_first {
+        if is_first || file.exists() {
             let verify = || Ok::<_, Failure>(quorate::verify_backup(open_snapshot(file)?)?);
             verify().map_err(|error| cannot_restore(file, &*error))?;
         }
