@@ -7,6 +7,7 @@ use futures::future::{BoxFuture, FutureExt as _, ready};
 use parking_lot::Mutex;
 use quorate_harness::Site;
 use quorate_harness::wait_async::until;
+use quorate_host::internal::{AdminClient, Security, Selection};
 use quorate_host::{Bytes, CustomPart, Host, MemberChange, NodeId, Operable, PartStatus};
 use quorate_transport::rpc;
 
@@ -59,6 +60,15 @@ async fn operators_see_a_custom_part_and_cannot_bypass_it() {
     let refusal = host.remove(NodeId(2)).await.unwrap_err();
     assert_eq!(refusal.to_string(), "it has the last copy");
     assert_eq!(*logs.0.lock(), [MemberChange::Remove { node: NodeId(2), is_forced: false }]);
+
+    // The other parts would change without this one.
+    let node = issue(&site.directory(3), &authority, &["n1", "node"]);
+    let security = Security::load(&node, &[]).unwrap();
+    let tool = AdminClient::connect(&[site.address(1)], &security, None, TIMEOUT).await.unwrap();
+    let removal = MemberChange::Remove { node: NodeId(2), is_forced: false };
+    let refusal = tool.change(removal, Selection::of(&["logs"])).await.unwrap_err();
+    assert_eq!(refusal.to_string(), "`logs` changes all parts together: name no part");
+
     assert_eq!(host.status().await.hosts.len(), 2);
     tokio::join!(host.stop(), second.stop());
 }

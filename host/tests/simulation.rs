@@ -19,9 +19,18 @@ use self::ledger::Ledger;
 
 #[test]
 fn hosts_keep_all_acknowledged_writes() {
-    let name = "hosts_keep_all_acknowledged_writes";
+    check("hosts_keep_all_acknowledged_writes", None);
+}
+
+#[test]
+fn hosts_with_a_main_part_keep_all_acknowledged_writes() {
+    check("hosts_with_a_main_part_keep_all_acknowledged_writes", Some("list"));
+}
+
+fn check(name: &str, main_part: Option<&'static str>) {
     quorate_sim::check_seeds(env!("CARGO_PKG_NAME"), name, campaign::seeds(32), |seed| {
         let mut deployment = Deployment::new(seed, Ledger::default());
+        deployment.main_part = main_part;
         let outcome = run(&mut deployment);
         let trace = deployment.trace.join("\n");
         outcome.map_err(|why| format!("{why}\n{trace}")).map(|()| trace)
@@ -29,8 +38,8 @@ fn hosts_keep_all_acknowledged_writes() {
 }
 
 fn run(deployment: &mut Deployment) -> Result<(), String> {
-    // Any two parts come first.
-    let first = deployment.pick(&PARTS);
+    // Two parts come first. One of them is the main part, if there is one.
+    let first = deployment.main_part.unwrap_or_else(|| deployment.pick(&PARTS));
     let second = deployment.pick(&Vec::from_iter(PARTS.into_iter().filter(|it| *it != first)));
     deployment.bootstrap = true;
     deployment.roll_out(&[first, second]);
@@ -51,6 +60,7 @@ fn run(deployment: &mut Deployment) -> Result<(), String> {
         let name = format!("the backup of {}", backup.began_at);
         // With the same seed, nodes would draw the ids of their former sessions.
         let mut restored = Deployment::new(deployment.random.next_u64(), backup.ledger);
+        restored.main_part = deployment.main_part;
         // A restore refuses a clock that is behind the backup.
         restored.world.time.advance(Duration::from_nanos(deployment.world.time.now().as_nanos()));
         restored.restore(&backup.file).map_err(|why| format!("{name} is refused: {why}"))?;

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use futures::future::{BoxFuture, FutureExt as _, ready};
 use quorate_harness::Site;
 use quorate_harness::wait_async::until;
 use quorate_host::internal::{
     AdminClient, MemberChange, Security, Selection, check_address, verify_backup,
 };
-use quorate_host::{AdminError, Host, HostConfig, NodeId, StartError};
+use quorate_host::{
+    AdminError, CustomPart, Host, HostConfig, NodeId, Operable, PartStatus, StartError,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::{Server, TcpIncoming};
@@ -127,6 +130,30 @@ async fn browsers_are_refused_and_probes_follow_the_parts() {
     for (path, code) in [("/livez", "503"), ("/livez/other", "200"), ("/readyz/other", "200")] {
         assert_eq!(get(&site, path, "").await, code, "{path} after a panic");
     }
+}
+
+/// Serves requests while the other parts cannot.
+struct Cache;
+
+impl Operable for Cache {
+    fn status(&self, status: PartStatus) -> BoxFuture<'_, PartStatus> {
+        ready(status).boxed()
+    }
+
+    fn decides_readiness(&self) -> bool {
+        true
+    }
+}
+
+#[tokio::test]
+async fn a_custom_part_can_decide_the_readiness_alone() {
+    let site = Site::new();
+    let (host, _held) = serve(&site, "http", 1, &authority()).await;
+    assert_eq!(get(&site, "/readyz", "").await, "503");
+
+    CustomPart::on(&host, "cache", Cache).await.unwrap();
+    assert_eq!(get(&site, "/readyz", "").await, "200");
+    assert_eq!(get(&site, "/readyz/notes", "").await, "503");
 }
 
 #[tokio::test]

@@ -17,8 +17,8 @@ mod held;
 mod identity;
 mod load;
 mod lockstep;
-#[cfg(feature = "http")]
 mod main_part;
+#[cfg(feature = "http")]
 mod monitoring;
 mod old_copies;
 mod operators;

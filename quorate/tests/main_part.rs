@@ -5,7 +5,7 @@
 use std::io::Cursor;
 
 use futures::future::join_all;
-use quorate::{Config, Host, HostConfig, Node, NodeId};
+use quorate::{Config, Host, HostConfig, Node, NodeId, StartError};
 use quorate_harness::wait_async;
 
 use crate::site::{Site, Words, until, until_voter, with_majority, words, write};
@@ -73,6 +73,18 @@ async fn a_main_part_works_with_standalone_peers_even_after_the_loss_of_its_disk
     let first = site.start::<Words>(1).await;
     assert_eq!(words(&first).await, "tea milk rice");
     join_all([first.stop(), second.stop()]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_main_part_refuses_a_founder_without_a_port() {
+    let site = Site::new();
+    let mut config = host_config(&site, 1, &[1]);
+    config.peers.insert(NodeId(2), "127.0.0.1".to_owned());
+
+    let host = Host::start(config).await.unwrap();
+    let refusal = Node::<Words>::on(&host, "words").await.map(drop);
+    assert!(matches!(refusal, Err(StartError::Address { node: NodeId(2), .. })), "{refusal:?}");
+    host.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

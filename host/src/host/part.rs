@@ -218,7 +218,9 @@ impl Part {
         self.0.hold.wait(&self.0.runtime).await
     }
 
-    pub(super) fn is_main(&self) -> bool {
+    /// Returns whether this is the main part, whose addresses the host does not check.
+    #[must_use]
+    pub fn is_main(&self) -> bool {
         self.0.host.config.is_main_part(self.name())
     }
 

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use quorate::{Node, StateMachine};
 use quorate_host::{Bytes, Certainty as _, Host, NodeId};
 use quorate_transactions::saga::{SagaId, Sagas, StepError};
+use serde::{Deserialize, Serialize};
 
 use super::{assert_has, files_of, trips};
 use crate::world::{World, config, first_config};
@@ -209,4 +211,49 @@ fn a_function_sleeps_across_a_crash_of_its_host() {
         assert_eq!(world.time.run(saga.status()).unwrap().state, state);
         world.crash(1);
     }
+}
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+struct Nothing;
+
+impl StateMachine for Nothing {
+    type Command = ();
+    type Answer = ();
+
+    fn apply(&mut self, (): ()) {}
+}
+
+#[test]
+fn a_main_part_does_not_vouch_for_the_empty_directory_of_sagas() {
+    let world = World::new(7);
+    let start = |id| {
+        let mut config = first_config(id);
+        config.main_part = Some("main".to_owned());
+        let host = world.start(config);
+        world.time.run(Node::<Nothing>::on(&host, "main")).unwrap();
+        host
+    };
+    let open_sagas = |host: &Host| {
+        let act = |_| async { Ok::<_, StepError>(Bytes::new()) };
+        let sagas = world.time.run(Sagas::on(host, "sagas", trips(), act)).unwrap();
+        world.pass(12);
+        sagas
+    };
+
+    let hosts = [1, 2, 3].map(start);
+    let sagas = open_sagas(&hosts[0]);
+    world.time.run(sagas.start(SagaId(1), "trip", "")).unwrap();
+
+    // The main part still has the identity of the cluster, but only the peers know of the sagas.
+    world.lose(1, &["_host", "sagas"]);
+    world.crash(2);
+    world.crash(3);
+    let host = start(1);
+    let sagas = open_sagas(&host);
+    assert_has(world.part(&host, "sagas").reason.unwrap(), "needs a majority");
+
+    let _second = start(2);
+    world.pass(12);
+    assert_has(world.part(&host, "sagas").reason.unwrap(), "no reachable host has its data");
+    assert!(world.time.run(sagas.start(SagaId(1), "trip", "")).is_err());
 }

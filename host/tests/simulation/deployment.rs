@@ -25,6 +25,7 @@ pub(super) struct Deployment {
     pub(super) backups: Arc<Mutex<Vec<Backup>>>,
     pub(super) trace: Vec<String>,
     pub(super) bootstrap: bool,
+    pub(super) main_part: Option<&'static str>,
     /// The parts that the program of each machine opens.
     pub(super) programs: BTreeMap<u64, Vec<&'static str>>,
     pub(super) processes: BTreeMap<u64, Arc<Mutex<Process>>>,
@@ -72,6 +73,7 @@ impl Deployment {
             backups: Arc::default(),
             trace: Vec::new(),
             bootstrap: false,
+            main_part: None,
             programs: BTreeMap::new(),
             processes: BTreeMap::new(),
             has_transport,
@@ -208,6 +210,7 @@ impl Deployment {
     fn builder(&self, id: u64) -> HostBuilder {
         let mut config = config(id);
         config.bootstrap = self.bootstrap;
+        config.main_part = self.main_part.map(str::to_owned);
         self.world.builder(config)
     }
 

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use quorate_transport::tcp::{AddressError, loopback_warning};
+use quorate_transport::tcp::loopback_warning;
 
 use crate::config::Config;
 use crate::error::StartError;
@@ -32,15 +32,14 @@ pub(crate) fn explain_other_port(cause: String, others: &str) -> String {
 
 /// Checks the addresses of the other initial members, without which no cluster is bootstrapped.
 pub(crate) fn check_founders(config: &Config) -> Result<(), StartError> {
-    // A host has checked its addresses, which have further forms.
-    if config.part.is_some() {
+    if is_checked_by_host(config) {
         return Ok(());
     }
     for (node, address) in &config.peers {
         if *node == config.node || !config.founders.contains(node) {
             continue;
         }
-        if let Err(error) = AddressError::check(address) {
+        if let Err(error) = config.check_address(address) {
             let address = error.address().to_owned();
             return Err(StartError::Address { node: *node, address, reason: error.reason() });
         }
@@ -52,14 +51,14 @@ pub(crate) fn check_founders(config: &Config) -> Result<(), StartError> {
 /// cluster may not need the addresses concerned.
 pub(crate) fn warnings(config: &Config, local: SocketAddr) -> Vec<String> {
     let mut warnings = Vec::new();
-    if config.part.is_some() {
+    if is_checked_by_host(config) {
         return warnings;
     }
 
     for (node, address) in &config.peers {
         // A node that no peer dials may leave its port to the system.
         let has_any_port = *node == config.node && address.trim_end().ends_with(":0");
-        if let Err(error) = AddressError::check(address)
+        if let Err(error) = config.check_address(address)
             && !has_any_port
         {
             let address = error.address();
@@ -72,10 +71,16 @@ pub(crate) fn warnings(config: &Config, local: SocketAddr) -> Vec<String> {
     for founder in config.founders.iter().filter(|it| !config.peers.contains_key(it)) {
         warnings.push(format!("`peers` has no address for the initial member {founder}"));
     }
-    if config.listen.is_none() {
+
+    // A host has its own warning about its port.
+    if config.listen.is_none() && config.part.is_none() {
         warnings.extend(loopback_warning(config.node, &config.peers, local));
     }
     warnings
+}
+
+fn is_checked_by_host(config: &Config) -> bool {
+    config.part.as_ref().is_some_and(|part| !part.is_main())
 }
 
 const AT_HOST_REMEDY: &str = "a client must set `part`, and a node without a host must dial the \
