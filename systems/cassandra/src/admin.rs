@@ -63,7 +63,7 @@ impl Caller {
         // In the first stage of a rollout, the other nodes may have no certificates yet.
         let tls = tls.filter(|tls| tls.stage != TlsStage::Accept);
 
-        // A client connects only for a call, so this just checks the files.
+        // Reports unusable certificates now. This client is never called, so it needs no address.
         CustomPart::remote(ROWS, "", tls, tune_calls)?;
         Ok(Self(tls.cloned()))
     }

@@ -35,7 +35,7 @@ pub(crate) struct Register {
 }
 
 impl Consensus {
-    /// `host` must have been started with the same `config`.
+    /// The settings of `host` must be those that `Site::host_config` returns for `config`.
     pub(crate) async fn start(host: &Host, config: Config) -> Result<Self, Failure> {
         let raft = RwLock::new(open(host, &config).await?);
         Ok(Self { config, host: host.clone(), raft, status: RwLock::default() })

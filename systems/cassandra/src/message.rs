@@ -13,7 +13,7 @@ use crate::call::Envelope;
 #[derive(Deserialize, Serialize)]
 pub(crate) enum Message {
     Peer(Envelope),
-    /// Has the same response as on the port for clients.
+    /// A request of the tool, which under TLS does not use the port for clients.
     Tool(Box<Request>),
 }
 

@@ -163,7 +163,8 @@ impl Node {
         match call {
             Call::Heartbeat(heartbeat) => {
                 let noted = self.note_caller(from, &heartbeat);
-                // Until the caller knows this run, its store may have the link of the former one.
+                // The card lets this store connect to the caller's. That must wait until the caller
+                // knows this run, and has dropped its link to the former one.
                 if noted.is_ok() && knows_run {
                     _ = self.note_card(from, heartbeat.card);
                 }

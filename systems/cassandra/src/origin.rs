@@ -71,8 +71,9 @@ fn describe(site: &Site, options: &Options) -> Result<Applicant, Failure> {
         clients.set_ip(peer_address.ip());
     }
 
-    if !options.seed.is_empty() && (peer_address.port() == 0 || peer_address.ip().is_unspecified())
-    {
+    // Heartbeats carry this address, and the other nodes call it back.
+    let has_peers = !options.seed.is_empty() || site.config.peers.len() > 1;
+    if has_peers && (peer_address.port() == 0 || peer_address.ip().is_unspecified()) {
         return Err(format!("other nodes cannot dial {peer_address}: correct --peers").into());
     }
     Ok(Applicant {

@@ -256,6 +256,43 @@ async fn a_member_is_found_at_its_new_address() {
 }
 
 #[tokio::test]
+async fn two_members_that_move_together_find_each_other() {
+    let mut cassandra = Cassandra::start(3, &[]).await;
+    for id in [4, 5] {
+        cassandra.join(id, 1, &[]).unwrap();
+        cassandra.wait_until_whole().await;
+    }
+
+    for id in [4, 5] {
+        let ports = Ports::reserve(2).unwrap();
+        cassandra.cluster.kill(id);
+        cassandra.cluster.add(id, ports);
+    }
+    cassandra.restart(4);
+    cassandra.restart(5);
+    cassandra.wait_until_whole().await;
+    cassandra.rows(4, ALL, "TRUNCATE ks.t").await;
+}
+
+#[test]
+fn a_founder_needs_an_address_that_its_peers_can_dial() {
+    let data = tempfile::tempdir().unwrap();
+    let ports = Ports::reserve(2).unwrap();
+    let [own, other] = [0, 1].map(|index| ports.addresses()[index].port());
+    let arguments = format!(
+        "--child --trust-network --id 1 --peers 1=0.0.0.0:{own},2=127.0.0.1:{other} \
+         --listen 127.0.0.1:0 --data"
+    );
+
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mut command = Command::new(PROGRAM);
+    command.args(arguments.split(' ')).arg(data.path());
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log.reopen().unwrap());
+    Process::spawn(&mut command).unwrap().wait_within(90).unwrap();
+    assert_like(std::fs::read_to_string(log).unwrap(), "cannot dial 0.0.0.0");
+}
+
+#[tokio::test]
 async fn a_replacement_may_take_the_addresses_of_its_dead_node() {
     let mut cassandra = Cassandra::start(3, &[]).await;
     cassandra.fill(1, ALL, "ks.t", (0..50).collect()).await;

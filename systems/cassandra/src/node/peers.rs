@@ -26,6 +26,8 @@ pub(super) struct Peer {
     /// `None` until the node has called or answered.
     pub(super) run: Option<u64>,
     address: String,
+    /// The time since which this node calls `address`.
+    tried_since: Instant,
     /// The time of its last heartbeat to this node.
     called_at: Option<Instant>,
     pub(super) client: rpc::Client,
@@ -104,8 +106,9 @@ impl Node {
                 sent_sequence = sequence;
             }
             for (id, peer) in self.peers.read().iter() {
-                let is_new = peer.run.is_some() && peer.detector.suspect_at().is_none();
-                if is_due || is_new {
+                // A node that has just called is called back at once.
+                let has_never_answered = peer.detector.suspect_at().is_none();
+                if is_due || (peer.run.is_some() && has_never_answered) {
                     calls.push(self.exchange_cards(*id));
                 }
             }
@@ -155,7 +158,8 @@ impl Node {
         let call = Call::Heartbeat(Box::new(heartbeat));
         let card: Card = self.call_peer(id, call, self.acceptable_pause()).await?;
 
-        // If the run has changed during the call, this answer may come from the older process.
+        // An answer from another run shows a restart, so the peer begins anew. But if a newer run
+        // has called meanwhile, this answer may come from the older process.
         if let Some(peer) = self.peers.write().get_mut(&id)
             && peer.run == former_run
             && peer.run != Some(card.run)
@@ -198,7 +202,8 @@ impl Node {
         Ok(())
     }
 
-    /// Fails for an unknown run, because the link of the former one may exist.
+    /// Keeps the newest card of a peer, which lets `update_links` connect the two stores. Fails for
+    /// an unknown run, because the link of the former one may still exist.
     pub(super) fn note_card(&self, id: NodeId, card: Card) -> Outcome<()> {
         let mut peers = self.peers.write();
         let peer =
@@ -254,37 +259,50 @@ impl Node {
     fn refresh_peers(&self) {
         let known = self.known_addresses();
         let now = Tokio.now();
+        let pause = self.acceptable_pause();
         let mut peers = self.peers.write();
         peers.retain(|id, peer| {
             peer.is_heard &= peer.detector.is_available(now);
-            let has_called =
-                peer.called_at.is_some_and(|at| at.elapsed() < self.acceptable_pause());
-            let stays = peer.is_heard || has_called || known.get(id) == Some(&peer.address);
-            if !stays {
-                self.links.tcp.remove_peer(*id);
+            let has_called = peer.called_at.is_some_and(|at| at.elapsed() < pause);
+            if peer.is_heard || has_called {
+                return true;
             }
-            stays
+
+            let addresses = known.get(id).map_or(&[][..], Vec::as_slice);
+            let address = peer.address_to_try(addresses, pause * 2);
+            if address == Some(&peer.address) {
+                return true;
+            }
+            self.links.tcp.remove_peer(*id);
+            let Some(address) = address else { return false };
+            *peer = self.new_peer(address, None);
+            true
         });
 
-        for (id, address) in known {
-            peers.entry(id).or_insert_with(|| self.new_peer(&address, None));
+        for (id, addresses) in known {
+            peers.entry(id).or_insert_with(|| self.new_peer(&addresses[0], None));
         }
     }
 
-    /// Returns the nodes to call even if they are silent. `--peers` overrides stored addresses.
-    fn known_addresses(&self) -> BTreeMap<NodeId, String> {
-        let metadata = self.metadata().ok();
-        let mut known = self.consensus.config.peers.clone();
-        for (id, member) in metadata.iter().flat_map(|it| &it.members) {
-            known.entry(*id).or_insert_with(|| member.addresses.peers.clone());
-        }
-        if let Some(metadata) = metadata {
+    /// Returns the nodes to call even if they are silent, each with at least one address.
+    ///
+    /// Either source may be out of date: the settings if a node has moved since this one started,
+    /// and the metadata if all nodes have moved at once.
+    fn known_addresses(&self) -> BTreeMap<NodeId, Vec<String>> {
+        let settings = self.consensus.config.peers.iter();
+        let mut known: BTreeMap<_, _> = settings.map(|(id, it)| (*id, vec![it.clone()])).collect();
+        if let Ok(metadata) = self.metadata() {
+            for (id, member) in &metadata.members {
+                let addresses = known.entry(*id).or_default();
+                addresses.push(member.addresses.peers.clone());
+                addresses.dedup();
+            }
             known.retain(|id, _| !metadata.is_gone(*id));
         }
 
         // A node that has left the ring may still vote.
         for (id, address) in self.consensus.addresses() {
-            known.entry(id).or_insert(address);
+            known.entry(id).or_insert_with(|| vec![address]);
         }
         known.remove(&self.id);
         known
@@ -299,6 +317,7 @@ impl Node {
         Peer {
             run,
             address: address.to_owned(),
+            tried_since: Instant::now(),
             called_at: None,
             client: self.part.client(address, tune_calls),
             card: None,
@@ -306,6 +325,17 @@ impl Node {
             is_heard: false,
             is_linked: false,
             has_conflict: false,
+        }
+    }
+}
+
+impl Peer {
+    /// Returns the one of `addresses` at which to call a silent peer. Each is tried for one `turn`.
+    fn address_to_try<'a>(&self, addresses: &'a [String], turn: Duration) -> Option<&'a String> {
+        match addresses.iter().position(|address| *address == self.address) {
+            None => addresses.first(),
+            Some(present) if self.tried_since.elapsed() < turn => addresses.get(present),
+            Some(present) => addresses.get((present + 1) % addresses.len()),
         }
     }
 }

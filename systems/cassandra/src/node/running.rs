@@ -72,14 +72,16 @@ impl Running {
         raft: Config,
     ) -> Result<Self, Failure> {
         // `rows` comes first, because without it the host would let `quorate add` change Raft.
-        let operated = Arc::default();
+        let node_slot = Arc::default();
         let parts = Parts {
-            rows: CustomPart::on(host, ROWS, RowsPart(Arc::clone(&operated))).await?,
+            rows: CustomPart::on(host, ROWS, RowsPart(Arc::clone(&node_slot))).await?,
             store: open_store(&site, &origin.identity, &options).await?,
             consensus: Consensus::start(host, raft).await?,
         };
         let (node, store) = assemble(&site, origin, options, parts)?;
-        let node = Arc::clone(operated.get_or_init(|| Arc::new(node)));
+        let node = Arc::new(node);
+        // Nothing else fills the slot.
+        _ = node_slot.set(Arc::clone(&node));
         let forwarding = listen_for_calls(&node);
 
         let mut tasks = JoinSet::new();
