@@ -122,6 +122,12 @@ impl Arguments {
         self.trusted_ca_file.is_some() && first_url.is_none_or(|url| url.has_tls)
     }
 
+    /// Returns whether every port for clients admits only those with a certificate.
+    pub(crate) fn authenticates_all_clients(&self) -> bool {
+        let urls = &self.placement.listen_client_urls;
+        self.trusted_ca_file.is_some() && urls.iter().all(|url| url.has_tls)
+    }
+
     fn check(&self) -> Result<(), &'static str> {
         if self.client_cert_auth == Some(true) && self.trusted_ca_file.is_none() {
             return Err("--client-cert-auth needs --trusted-ca-file");

@@ -46,7 +46,7 @@ pub(crate) struct Settings {
     /// Separated by commas.
     pub(crate) client_urls: String,
     pub(crate) has_peer_tls: bool,
-    /// False if administrators need a certificate, and clients show none.
+    /// False if administrators need a certificate, and some port for clients demands none.
     pub(crate) may_clients_change_members: bool,
     pub(crate) quota_bytes: Option<u64>,
     pub(crate) history_bytes: Option<u64>,

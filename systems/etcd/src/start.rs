@@ -96,7 +96,7 @@ async fn start_member(
         name: arguments.name.clone().unwrap_or_else(|| format!("n{:x}", config.node.0)),
         client_urls: arguments.client_urls.clone().unwrap_or_else(|| own_url.to_string()),
         has_peer_tls: config.tls.is_some(),
-        may_clients_change_members: !needs_certificate || arguments.authenticates_clients(),
+        may_clients_change_members: !needs_certificate || arguments.authenticates_all_clients(),
         quota_bytes: arguments.quota_backend_bytes,
         history_bytes: arguments.history_bytes,
         max_client_requests: arguments.max_client_requests.into(),

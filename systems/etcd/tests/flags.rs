@@ -146,6 +146,7 @@ fn a_flag_that_cannot_keep_its_promise_is_refused_before_anything_is_written() {
         ("--cert-file=a --key-file=b", "needs an https URL"),
         ("--listen-peer-urls=https://127.0.0.1:1", "needs --peer-cert-file"),
         ("--peer-cert-file=a --peer-key-file=b --peer-trusted-ca-file=c", "must begin with https"),
+        ("--tls-dir=a --tls-domain=b", "must begin with https"),
         ("--listen-metrics-urls=127.0.0.1:1", "pass a URL"),
         ("--listen-client-urls=https://127.0.0.1:0", "needs --cert-file"),
         ("--listen-client-urls=http://0.0.0.0:0", "--trust-network"),

@@ -40,7 +40,7 @@ pub struct Arguments {
     pub(crate) trust_network: bool,
     /// Turns on mutual TLS for nodes and administrators, with the files of `quorate certs`.
     #[arg(long, value_name = "DIR", requires = "tls_domain")]
-    tls_dir: Option<PathBuf>,
+    pub tls_dir: Option<PathBuf>,
     /// The --domain that `quorate certs` was given.
     #[arg(long, value_name = "NAME", requires = "tls_dir")]
     tls_domain: Option<String>,

@@ -27,6 +27,10 @@ use crate::{Failure, parse_id};
 pub fn claim(directory: &Path, owner: &str) -> Result<DirectoryLock, Failure> {
     let name = directory.display();
     let found = read_or_create(directory, "SYSTEM", || {
+        // The rebuild of a state on disk moves `SYSTEM` away, but not the directory of the host.
+        if let Some(former) = owner_of_host(directory) {
+            return Ok(format!("{former}\n"));
+        }
         if has_foreign_data(directory)? {
             return Err(io::Error::other(
                 "it has data of another program: pass an empty directory",
@@ -102,13 +106,16 @@ pub fn read_or_create(
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
+/// Returns the owner of the host in `directory`, in the words of `SYSTEM`.
+fn owner_of_host(directory: &Path) -> Option<String> {
+    let owner = DataDir::find(&directory.join(HOST)).ok()??.owner().ok()??;
+    let (node, system) = owner.split_once(" host ")?;
+    let node: NodeId = node.parse().ok()?;
+    Some(format!("node {:x} of {system}", node.0))
+}
+
 /// Returns whether `directory` has a log or a folder. Other files, such as certificates, may stay.
 fn has_foreign_data(directory: &Path) -> io::Result<bool> {
-    // The rebuild of a state on disk moves `SYSTEM` away. The host checks its owner too.
-    if directory.join(HOST).is_dir() {
-        return Ok(false);
-    }
-
     let files = DataDir::create(directory)?;
     if files.owner()?.is_some() || files.contents()? != Contents::NoLog {
         return Ok(true);
@@ -140,6 +147,20 @@ mod tests {
         let released = File::open(path.join("SYSTEM")).unwrap();
         flock(&released, FlockOperation::NonBlockingLockExclusive).unwrap();
         assert!(claim(path, "the shop").unwrap_err().to_string().contains("stop it first"));
+    }
+
+    #[tokio::test]
+    async fn a_directory_that_has_only_its_host_keeps_its_owner() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let node = NodeId(0x1a);
+        let mut config = quorate::HostConfig::new(node, path.join(HOST), [(node, "127.0.0.1:0")]);
+        config.cluster = "mini-sql".to_owned();
+        quorate::Host::start(config).await.unwrap().stop().await;
+
+        let refusal = claim(path, "node 1 of mini-etcd").unwrap_err().to_string();
+        assert!(refusal.contains("has the data of node 1a of mini-sql"), "{refusal}");
+        claim(path, "node 1a of mini-sql").unwrap();
     }
 
     #[test]

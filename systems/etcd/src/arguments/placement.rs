@@ -70,7 +70,8 @@ impl Arguments {
         let name = self.name.get_or_insert_with(|| "default".to_owned());
         let placement = &mut self.placement;
         let own_url = placement.complete(name)?;
-        placement.check_peer_schemes(self.peer_cert_file.is_some())?;
+        let has_certificate = self.peer_cert_file.is_some() || self.common.tls_dir.is_some();
+        placement.check_peer_schemes(has_certificate)?;
         let data = placement.data_dir.clone().unwrap_or_else(|| format!("{name}.etcd").into());
 
         // A member keeps its id if its URL changes, or if it has begun with `--id`.
@@ -145,7 +146,7 @@ impl Placement {
             Some(url) if url.has_tls => Err(format!(
                 "{url} needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"
             )),
-            Some(url) => Err(format!("{url} must begin with https, since --peer-cert-file is set")),
+            Some(url) => Err(format!("{url} must begin with https, since the members use TLS")),
         }
     }
 }

@@ -251,4 +251,5 @@ fn note_name(id: NodeId) -> String {
 const LEARNERS_MAX: usize = 16;
 
 const NEEDS_CERTIFICATE: &str = "mini-etcd: with --tls-dir, a change of the members needs a \
-                                 certificate: use the tool `quorate`, or set --trusted-ca-file";
+                                 certificate: use the tool `quorate`, or set --trusted-ca-file \
+                                 and serve clients only over https";
