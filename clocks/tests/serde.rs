@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use quorate_clocks::{
     CausalContext, Dot, DottedVersion, DvvSet, Generation, IntervalTreeClock, LamportTime, NodeId,
-    Revision, RevisionStore, Stamp, Timestamp, VectorClock, VersionVector, Wall,
+    Revision, RevisionStore, Stamp, Timestamp, VectorClock, VersionVector, VersionedStore, Wall,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -33,6 +33,20 @@ fn values_are_read_back_from_json() {
     siblings.update(&vector, "v".to_owned(), NodeId(1)).expect("it is the third");
     check(&siblings, r#"[[1,3,["v"]],[3,1,[]]]"#);
     check(&IntervalTreeClock::seed(), "[1,0,0]");
+}
+
+#[test]
+fn a_versioned_store_keeps_its_json_and_its_bytes() {
+    let at = Timestamp::from_u64;
+    let mut store = VersionedStore::default();
+    store.put_at('k', at(2), 7_u8).expect("the store is empty");
+    store.delete_at('k', at(0x1_0003)).expect("the time is later");
+    store.raise_mark(at(1));
+    check(&store, r#"{"mark":"0.1","keys":[["k",[{"put":["0.2",7]},{"delete":"1.3"}]]]}"#);
+
+    let stored = [1, 1, 1, b'k', 2, 0, 2, 7, 1, 0x83, 0x80, 4];
+    assert_eq!(postcard::to_stdvec(&store).expect("it can be serialized"), stored);
+    assert_eq!(postcard::from_bytes::<VersionedStore<char, u8>>(&stored), Ok(store));
 }
 
 #[test]

@@ -34,6 +34,14 @@ fn the_text_form_keeps_consecutive_timestamps_apart_and_reads_the_released_form(
 }
 
 #[test]
+fn a_stamp_keeps_its_text() {
+    let edited = Edited(Some(Stamp { time: Timestamp::from_u64(0x1_0003), by: NodeId(2) }));
+    let stored = r#"{"time":"1.3","by":2}"#;
+    assert_eq!(serde_json::to_string(&edited).unwrap(), stored);
+    assert_eq!(serde_json::from_str::<Edited>(stored).unwrap(), edited);
+}
+
+#[test]
 fn the_settings_of_a_hybrid_clock_are_checked_and_take_effect() {
     assert_refused::<HybridClockBuilder>(r#"{"max_ahead": "100ms"}"#, "above max_skew");
 

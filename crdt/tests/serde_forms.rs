@@ -118,6 +118,20 @@ fn the_json_of_each_type_never_changes() {
 }
 
 #[test]
+fn the_json_of_a_delta_and_of_a_digest_never_changes() {
+    let stored = concat!(
+        r#"{"version":1,"type":"GCounter","base":[[8,1,1]],"#,
+        r#""dots":[[7,1,2]],"entries":[[null,7,2,5]]}"#,
+    );
+    let delta: Delta<GCounter> = serde_json::from_str(stored).unwrap();
+    assert_eq!(serde_json::to_string(&delta).unwrap(), stored);
+
+    let stored = r#"{"version":1,"seen":[[7,1,2]],"live":[[7,2,2]]}"#;
+    let digest: Digest = serde_json::from_str(stored).unwrap();
+    assert_eq!(serde_json::to_string(&digest).unwrap(), stored);
+}
+
+#[test]
 fn a_value_that_no_writer_can_have_made_is_refused() {
     let valid =
         r#"{"version":1,"type":"GCounter","base":[],"dots":[[7,1,2]],"entries":[[null,7,2,5]]}"#;

@@ -1,14 +1,18 @@
 //! Placements, range maps and settings in JSON and in a binary format.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use quorate_core::{BytesMut, Wire as _};
 use quorate_partitioning::{
     Assignment, CassandraMurmur3, Descriptor, Goal, HashRing, JumpNodes, LoadFactor, Maglev,
     Memento, NamedRangeMap, Node, NodeId, Placement, RangeId, RangeMap, Rendezvous, RestoreError,
     Ring, RouteConfig, SplitConfig, TableSize, Xxh3, Xxh64, ZoneRule, host, mover, plan,
 };
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::serde_laws::{assert_refused, check};
@@ -51,6 +55,55 @@ fn the_json_of_rings_and_range_maps_never_changes() {
 
     range["nodes"] = json!([NodeId::from_name("db-a")]);
     assert_eq!(json!(ranges.ranges()), json!([range]));
+}
+
+#[test]
+fn the_json_of_placements_never_changes() {
+    let nodes = [Node::new(1).with_weight(0), Node::new(2).in_zone(3)];
+    let listed = r#""nodes":[{"id":1,"weight":0,"zone":null},{"id":2,"weight":1,"zone":3}]"#;
+    let xxh3 = r#"{"hash":{"name":"xxh3-64","settings":null},"#;
+    let xxh64 = r#"{"hash":{"name":"xxh64","settings":{"seed":7}},"#;
+
+    let rendezvous = Rendezvous::new(Xxh64 { seed: 7 }, nodes).unwrap();
+    assert_json(&rendezvous, &[xxh64, listed, "}"]);
+
+    let maglev = Maglev::new(Xxh3, &nodes, TableSize::new(3).unwrap()).unwrap();
+    assert_json(&maglev, &[xxh3, listed, r#","entries":[1,1,1]}"#]);
+
+    let mut jump = JumpNodes::new(CassandraMurmur3, [Node::new(1), Node::new(2)]).unwrap();
+    jump.remove(NodeId(1)).unwrap();
+    let stored = [
+        r#"{"hash":{"name":"cassandra-murmur3","settings":null},"#,
+        r#""nodes":[{"id":2,"weight":1,"zone":null}],"#,
+        r#""buckets":{"size":2,"removed":[0]},"owners":[1,2]}"#,
+    ];
+    assert_json(&jump, &stored);
+
+    // `conformance.rs` has the bytes of this ring.
+    let ring = Ring::with_tokens().tokens(Node::new(1), [9]).build().unwrap();
+    let mut encoded = BytesMut::new();
+    ring.encode(&mut encoded);
+    let numbers = serde_json::to_string(&encoded.to_vec()).unwrap();
+    assert_json(&ring, &[xxh3, r#""encoded":"#, &numbers, "}"]);
+
+    assert_json(&TableSize::new(13).unwrap(), &["13"]);
+    assert_json(&LoadFactor::new(1_250).unwrap(), &["1250"]);
+}
+
+#[track_caller]
+fn assert_json<T: Debug + DeserializeOwned + PartialEq + Serialize>(value: &T, parts: &[&str]) {
+    let stored = parts.concat();
+    assert_eq!(serde_json::to_string(value).unwrap(), stored);
+    assert_eq!(serde_json::from_str::<T>(&stored).unwrap(), *value);
+}
+
+#[test]
+fn the_binary_form_of_a_ring_of_names_never_changes() {
+    let mut ring = HashRing::from_iter(["a".to_owned()]);
+    ring.add_weighted("b".to_owned(), 2).unwrap();
+    let stored = [2, 1, b'a', 1, 1, b'b', 2];
+    assert_eq!(postcard::to_stdvec(&ring).unwrap(), stored);
+    assert_eq!(postcard::from_bytes::<HashRing<String>>(&stored).unwrap(), ring);
 }
 
 #[test]

@@ -88,6 +88,16 @@ proptest! {
 }
 
 #[test]
+fn the_json_of_a_member_never_changes() {
+    let head = r#"{"node":1,"name":null,"address":"127.0.0.1:1","metadata":"m""#;
+    for state in ["alive", "suspect", "dead", "left"] {
+        let stored = format!(r#"{head},"state":"{state}","generation":2,"incarnation":3}}"#);
+        let member: Member = serde_json::from_str(&stored).unwrap();
+        assert_eq!(serde_json::to_string(&member).unwrap(), stored);
+    }
+}
+
+#[test]
 fn a_membership_that_no_log_can_store_is_refused() {
     let membership = Membership::of((0..=65_535).map(NodeId));
     assert!(error::<Membership>(json!(membership)).contains("65535"));
