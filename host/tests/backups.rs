@@ -118,6 +118,24 @@ fn a_cut_or_corrupt_backup_changes_nothing() {
 }
 
 #[test]
+fn a_restore_that_fills_the_disk_leaves_no_copy() {
+    let world = World::new(3);
+    let hosts = world.bootstrap();
+    for _ in 0..20 {
+        world.time.run(add(&hosts[0].1, &"long".repeat(1000))).unwrap();
+    }
+    let file = backup(&world, &hosts[0].0).unwrap();
+
+    let later = World::new(4);
+    later.disk(1, "notes").set_capacity(40_000);
+    assert!(restore(&later, 1, &file).is_err());
+    assert_eq!(later.disk(1, "notes").list().unwrap(), [""; 0]);
+
+    later.disk(1, "notes").clear_capacity();
+    restore(&later, 1, &file).unwrap();
+}
+
+#[test]
 fn a_restore_replaces_no_data_and_one_restored_host_is_an_old_copy() {
     let world = World::new(5);
     let hosts = world.bootstrap();
@@ -140,6 +158,7 @@ fn a_restore_replaces_no_data_and_one_restored_host_is_an_old_copy() {
     // The consent holds for one start.
     world.crash(3);
     world.builder(config(3)).recover(None, &["notes"]).unwrap();
+    assert_eq!(world.disk(3, "_host").content("host.recover").unwrap(), b"notes loss\n");
     let (third, notes) = world.start_notes(config(3));
     world.pass(5);
     assert!(world.part(&third, "notes").is_ready && notes.status().connected.len() == 2);

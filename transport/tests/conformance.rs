@@ -71,6 +71,12 @@ fn the_encoding_of_the_other_frames_of_requests_never_changes() {
     }
 }
 
+#[test]
+fn the_encoding_of_the_frame_of_claims_never_changes() {
+    let frame = Frame::Claims(vec![2_u8, 0].into());
+    check(frame, "12000000138ef267 010c0000000000000000000000000000 0200");
+}
+
 fn check(frame: Frame, expect: &str) {
     let mut out = BytesMut::new();
     frame.encode(&mut out);

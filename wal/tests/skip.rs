@@ -198,6 +198,28 @@ fn an_image_has_the_gaps_and_no_compaction_takes_its_records() {
     check_filled(&Wal::open(to.path(), config()).expect("it was closed").0);
 }
 
+#[test]
+fn an_image_with_a_gap_keeps_its_bytes() {
+    let items: [&[u8]; 5] = [
+        b"\x02\x0c\0\0\0\0\x01\0\0\0\0\0\0\0\x01s\0",
+        b"\x03\x08\0\0\0\x01\0\0\0\0\0\0\0",
+        b"\x06\x08\0\0\0\x05\0\0\0\0\0\0\0",
+        b"\x04\x01\0\0\0a",
+        b"\x05\0\0\0\0",
+    ];
+    let stored = items.concat();
+    let folder = tempfile::tempdir().expect("there is room");
+    let directory = DataDir::create(folder.path()).expect("it is writable");
+    directory.import(&stored[..]).expect("the image is whole");
+    let (wal, _) = Wal::open(folder.path(), config()).expect("it was closed");
+    assert_eq!(indexes(&wal), [5]);
+    assert_eq!(wal.state(), "s");
+
+    let mut image = Image::new(&directory, &[]).expect("it is readable");
+    image.add("", &wal, OldRecords::Follow).expect("it is readable");
+    assert_eq!(image.next_piece(usize::MAX).expect("nothing was cut"), stored);
+}
+
 #[cfg(feature = "compact")]
 fn compact(wal: &Wal) -> u64 {
     use quorate_wal::{Compaction, Keyed};

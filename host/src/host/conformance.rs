@@ -7,7 +7,8 @@ use super::admin::{Request, Statuses};
 use super::backup::{CaptureReply, Form};
 use super::bootstrap::Survey;
 use super::catalog::{Catalog, text_of};
-use super::preamble::{Channel, Preamble};
+use super::part_file::PartFile;
+use super::preamble::{Answer, Channel, Preamble};
 use super::{MemberChange, Selection};
 
 /// Decodes the concatenated `fields`, and checks that the value round-trips.
@@ -32,6 +33,23 @@ fn item(fields: &[&[u8]]) -> Vec<u8> {
 fn a_preamble_keeps_its_hash() {
     let preamble = Preamble { channel: Channel::Peers, part: "poll".into() };
     assert_eq!(preamble.hash(), 0x8b11_6af5_b044_1485);
+}
+
+#[test]
+fn a_held_part_keeps_its_line_and_its_answer() {
+    let line = "1 poll node 1,2 held";
+    let file = PartFile::parse(line).unwrap();
+    assert!(file.is_held);
+    assert_eq!(file.to_string(), line);
+    assert_eq!(Answer::NotReady.encode(), *b"QRTH\x02");
+}
+
+#[test]
+fn a_restored_part_keeps_its_line() {
+    let text = "quorate-catalog 1\nrestored poll 7\nend\n";
+    let catalog = Catalog::parse(text).unwrap();
+    assert_eq!(catalog.restored["poll"], 7);
+    assert_eq!(catalog.to_string(), text);
 }
 
 #[test]

@@ -81,3 +81,34 @@ const MAGIC: u8 = b'S';
 const VERSION: u8 = 1;
 pub(super) const HEADER_BYTES: usize = 51;
 pub(super) const PAYLOAD_BYTES_MAX: usize = (32 << 10) - HEADER_BYTES;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn packets_keep_their_bytes() {
+        let numbers = [1, 2, 3, 4, 5, 6].map(u64::to_le_bytes).concat();
+        let cases: [(Kind, &[u8], &[u8]); 4] = [
+            (Kind::Data, b"S\x01\0", b"tea"),
+            (Kind::End, b"S\x01\x01", b""),
+            (Kind::Ack, b"S\x01\x02", b""),
+            (Kind::Reset, b"S\x01\x03", b""),
+        ];
+        for (kind, head, payload) in cases {
+            let packet = Packet {
+                kind,
+                to: 1,
+                from: 2,
+                number: 3,
+                sent_at: Instant::from_nanos(4),
+                sequence: 5,
+                progress: 6,
+                payload: Bytes::copy_from_slice(payload),
+            };
+            let stored = Bytes::from([head, &numbers[..], payload].concat());
+            assert_eq!(packet.encode(), stored);
+            assert_eq!(Packet::decode(stored), Some(packet));
+        }
+    }
+}

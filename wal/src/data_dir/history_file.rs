@@ -335,6 +335,20 @@ mod tests {
     }
 
     #[test]
+    fn the_other_rollbacks_and_the_offsets_keep_their_numbers() {
+        assert_eq!([SLOTS_BYTES, NOTES_BYTES, FILE_BYTES], [65_536, 20_480, 106_496]);
+
+        let kinds = [None, Some(RollbackKind::OldCopy), Some(RollbackKind::PeerForked)];
+        for (kind, stored) in kinds.into_iter().zip([0_u8, 1, 3]) {
+            let rollback = kind.map(|kind| Rollback { peer: NodeId(10), kind });
+            let notes = Notes { rollback, ..Notes::default() };
+            let half = encode_notes(7, &notes);
+            assert_eq!(half[52], stored);
+            assert_eq!(decode_notes(&half), Some((7, notes)));
+        }
+    }
+
+    #[test]
     fn the_most_claims_fit_and_no_flipped_bit_is_read() {
         let full = Notes {
             claims: vec![MEMORY; CLAIMS_MAX],

@@ -238,3 +238,13 @@ const METHOD: &str = "/quorate.v1.Host/Connect";
 const QUEUED_MESSAGES: usize = 8;
 
 const LINGER: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_call_keeps_its_path() {
+        assert_eq!(METHOD, "/quorate.v1.Host/Connect");
+    }
+}

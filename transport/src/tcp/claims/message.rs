@@ -227,6 +227,10 @@ mod tests {
                 [&[1, 2, 1], &numbers[..], &[1], &7_u64.to_le_bytes(), &[1], &numbers].concat(),
             ),
             (
+                Message::Recall(Recall { is_connected: true, ..Recall::default() }),
+                vec![1, 1, 0, 0, 0],
+            ),
+            (
                 Message::Recall(Recall { is_newcomer: true, ..Recall::default() }),
                 vec![1, 4, 0, 0, 0],
             ),
