@@ -1,13 +1,16 @@
 //! The names and fields of the queries and of rare answers. Clients of other versions and stored
 //! snapshots rely on them. `tests/conformance.rs` has the commands and the states.
 
+use std::time::Duration;
+
 use quorate::values::{decode_value, encode_value};
 use quorate::{Machine, Query};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::leases::Checkpoints;
 use crate::queries::{AwaitChanges, AwaitTurn, Holder, List};
-use crate::{Due, QueueError, Refused, Store};
+use crate::{Command, Due, QueueCommand, QueueError, Refused, Store};
 
 #[test]
 fn the_queries_of_a_store_keep_their_bytes() {
@@ -67,6 +70,24 @@ fn refusals_for_limits_keep_their_bytes() {
 #[test]
 fn a_due_lease_keeps_its_bytes() {
     check::<Due<u64>>(b"\x82\xa2id\x02\xa6number\x03");
+}
+
+#[test]
+fn the_checkpoint_of_a_lease_keeps_its_bits() {
+    assert_eq!(Checkpoints::encode(3, Duration::from_secs(60)), 0xbc00_0000_0000_0003);
+}
+
+#[test]
+fn the_commands_for_restores_and_new_queues_keep_their_bytes() {
+    check::<QueueCommand>(b"\x81\xa4Seed\x81\xa6random\x07");
+
+    let stored: &[u8] = b"\xaaKeepLeases";
+    check::<Command>(stored);
+    let mut store = Store::default();
+    quorate::StateMachine::apply(&mut store, decode_value::<Command>(stored).unwrap()).unwrap();
+    let state = encode_value(&store).unwrap();
+    assert!(state.ends_with(b"\xackeeps_leases\xc3"), "{state:?}");
+    check::<Store>(&state);
 }
 
 #[track_caller]

@@ -108,6 +108,15 @@ fn statuses_are_written_as_the_stored_ones() {
 }
 
 #[test]
+fn the_time_of_the_creation_keeps_its_names() {
+    let json: serde_json::Value = serde_json::from_str(STATUS_JSON).unwrap();
+    let mut stored = json[0].clone();
+    stored["created_at"] = serde_json::json!({"secs_since_epoch": 7, "nanos_since_epoch": 8});
+    let status: Status = serde_json::from_value(stored.clone()).unwrap();
+    assert_eq!(serde_json::to_value(&status).unwrap(), stored);
+}
+
+#[test]
 fn the_health_keeps_its_names() {
     let health = Health { is_live: true, is_ready: false, reason: Some("r".to_owned()) };
     let value = Bytes::from_static(b"\x83\xa7is_live\xc3\xa8is_ready\xc2\xa6reason\xa1r");

@@ -146,3 +146,14 @@ const MARK_BITS: u64 = 0xffff;
 
 /// The number of former identities that a cluster remembers. They must fit into a hello.
 const FORMER_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tentative_identity_keeps_its_mark() {
+        assert!(has_tentative_mark(0x7_edcb, 0x7_1234));
+        assert!(!has_tentative_mark(0x7_6dcb, 0x7_1234));
+    }
+}

@@ -29,6 +29,25 @@ fn keys_keep_their_format() {
 }
 
 #[test]
+fn the_keys_of_extensions_and_recoveries_keep_their_format() {
+    assert_eq!(keys::extension(258), [6, 0, 0, 1, 2]);
+    assert_eq!(keys::RECOVERY, [30]);
+}
+
+#[test]
+fn a_pin_keeps_its_key_and_its_value() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut state = open(directory.path(), &[(&[0], IDENTITY)]).unwrap();
+    let meta = ReplicaMeta { space: 258, time: 100, ..ReplicaMeta::default() };
+    pins::set(&mut state.store, &meta, 5, 6, 7);
+
+    let key = b"\x03\0\0\x01\x02\0\x01\xfe\0\0\0\0\0\0\0\x05";
+    assert_eq!(state.store.data.get(key).unwrap(), [6, 107][..]);
+    assert!(pins::check(&mut state.store, &meta, 6).is_ok());
+    assert!(pins::check(&mut state.store, &meta, 7).is_err());
+}
+
+#[test]
 fn the_identity_and_the_last_space_keep_their_keys_and_values() {
     let directory = tempfile::tempdir().unwrap();
     let mut state = open(directory.path(), &[(&[0], IDENTITY), (&[5], &[7])]).unwrap();

@@ -406,3 +406,13 @@ pub(crate) const PROBES_IN_TIMEOUT: u32 = 3;
 
 /// The number of replies that may wait for a slow disk.
 const UNANSWERED_MAX: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_requests_in_the_number_of_a_probe_keep_their_bits() {
+        assert_eq!([WANTS_DETAILS, WANTS_VERSION_3].map(u64::trailing_zeros), [63, 62]);
+    }
+}
