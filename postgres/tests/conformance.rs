@@ -19,6 +19,17 @@ fn the_first_migration_never_changes() {
     );
 }
 
+#[test]
+fn the_additions_never_change() {
+    let stored = [
+        "fe58a577c1b63cbf8d3e9f97c7ccb508a0d867e4b5e60a0ac5efc10690f78c70",
+        "77292c14675656991ad0d4491e13ba473f4feb01b0f8e0c54b84ede34eb9ed68",
+        "bdf5747cce74539721a364891953bcf2eea0a279a7e21a5508825f450b24feb0",
+    ];
+    let hash_of = |file: &String| format!("{:x}", Bytes::copy_from_slice(&Sha256::digest(file)));
+    assert_eq!(Vec::from_iter(migrations("quorate").unwrap()[1..4].iter().map(hash_of)), stored);
+}
+
 #[tokio::test]
 async fn a_stored_key_answers_a_repeat_and_a_new_one_has_the_same_hash() {
     let Some(lab) = Lab::new().await else { return };

@@ -92,6 +92,44 @@ impl Replica {
     }
 }
 
+#[test]
+fn the_attempts_of_a_parked_function_keep_their_bytes() {
+    let causes = [
+        Cause::Step,
+        Cause::Changed,
+        Cause::Function,
+        Cause::TooLarge,
+        Cause::HistoryFull,
+        Cause::Crashes,
+        Cause::Corrupt,
+    ];
+    let mut replica = Replica::new(&Services::default());
+    for (number, cause) in (0_u8..).zip(causes) {
+        // The next turn has 3 failures, 4 unanswered attempts, and the last error `e`.
+        let stored = Bytes::from(vec![2, 0, 1, number, 1, 3, 4, 0, 0, 1, b'e']);
+        assert_eq!(Digest::of(stored.clone()), Digest { taken_signals: 0, cause: Some(cause) });
+
+        replica.stored.attempts = stored.clone();
+        replica.crash();
+        assert!(replica.saga.is_parked_as_whole());
+        assert_eq!(replica.saga.encode_attempts(replica.now), stored);
+    }
+}
+
+#[test]
+fn a_start_with_a_trace_keeps_its_bytes() {
+    let start = Start {
+        id: "1".into(),
+        salt: 9,
+        traceparent: "p".into(),
+        tracestate: "s".into(),
+        input: "i".into(),
+    };
+    let stored = Bytes::from_static(b"\x01\x011\x09\x01p\x01si");
+    assert_eq!(start.encode(), stored);
+    assert_eq!(Start::decode(stored), Ok(start));
+}
+
 proptest! {
     #[test]
     fn any_schedule_leaves_the_effects_that_the_result_names(

@@ -269,6 +269,22 @@ fn the_stored_bytes_ids_and_keys_of_functions_never_change() {
 }
 
 #[test]
+fn the_changes_of_a_function_that_turns_back_keep_their_bytes() {
+    let head = "03011d1c070202000000000000000000000000000000020106";
+    // The turn drops the step 3, and returns the failure `x`.
+    let turn = "05000100000103000001000178";
+    for (change, text) in [("08", "turned back"), (turn, "turn after 1 inputs, fails")] {
+        let stored = format!("{head}{change}");
+        let record = Record::decode(&mut from_hex(&stored)).unwrap();
+        assert_eq!(record.to_string(), format!("saga 2 change 6: {text} (owner=1 sequence=29)"));
+
+        let mut bytes = BytesMut::new();
+        record.encode(&mut bytes);
+        assert_eq!(format!("{bytes:x}"), stored);
+    }
+}
+
+#[test]
 fn a_parked_function_is_not_undone_while_its_pivot_runs() {
     let hasty = async |saga: Saga, _: u64| {
         tokio::select! {
