@@ -23,6 +23,14 @@ async fn stored_objects_open() {
     assert_eq!(read_all(&mut lab.bucket.reader("orders")).await.unwrap(), "r2 r3 r4");
 }
 
+#[tokio::test]
+async fn a_name_keeps_its_escapes() {
+    let lab = Lab::new().await;
+    assert_eq!(lab.bucket.log("aZ9-_./\u{e4}").await.unwrap().append("r1").await, Ok(1));
+    let keys = lab.keys().await;
+    assert!(keys.iter().any(|key| key == "logs/aZ9-_%2E%2F%C3%A4/manifest"), "{keys:?}");
+}
+
 fn round_trip<T: Format>(hex: &str) -> Bytes {
     let byte_at = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
     let bytes = Bytes::from_iter((0..hex.len()).step_by(2).map(byte_at));

@@ -355,6 +355,13 @@ fn the_state_of_a_compacted_log_has_the_documented_bytes() {
 }
 
 #[test]
+fn the_session_of_a_compacted_log_keeps_its_meaning() {
+    let message = reread::<Message>("01 0302 0e 05 06 09");
+    assert_eq!(message.to_string(), "Opened session=6 last=9");
+    assert!(format!("{message:?}").contains("is_compacted: true"), "{message:?}");
+}
+
+#[test]
 fn the_pushes_of_a_compacted_log_keep_their_meaning() {
     let push = |payload: &str| format!("01 0302 05 0102 0101 09 {payload}");
     for (payload, text) in [

@@ -212,6 +212,20 @@ mod tests {
         );
     }
 
+    #[test]
+    fn the_file_of_the_metadata_keeps_its_bytes() {
+        let data = tempfile::tempdir().unwrap();
+        std::fs::create_dir(data.path().join("rows")).unwrap();
+        let metadata = version(7, &[1]);
+        crate::directory::save_metadata(data.path(), &metadata).unwrap();
+
+        let head = b"\x01\xb1\x26\xe2\x38\xf1\x45\x8d\xaa\x97\x16\x87\x3c\xdd\x56\xb9\xd4";
+        let file = std::fs::read(data.path().join("rows/METADATA")).unwrap();
+        assert_eq!(file, [&head[..], &pack(&metadata)[..]].concat());
+        let loaded = crate::directory::load_metadata(data.path()).ok().flatten().unwrap();
+        assert_eq!(pack(&loaded), pack(&metadata));
+    }
+
     fn version(cluster: u64, stamps: &[u64]) -> Arc<Metadata> {
         let mut schema = Schema::default();
         let target = Target::Keyspace(Some(Replication::Simple(std::num::NonZeroU8::MIN)));
