@@ -253,7 +253,7 @@ pub(crate) const ETCD_VERSION: &str = "3.5.24";
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(4500);
 
 /// A request has up to 1.5 MiB, and its command may name a key several times.
-const COMMAND_BYTES_MAX: usize = 2 << 20;
+pub(crate) const COMMAND_BYTES_MAX: usize = 2 << 20;
 
 /// Clients cannot take these, so leases are renewed and ended under any load.
 const RESERVED_REQUESTS: usize = 1000;

@@ -48,17 +48,19 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
     let backup = backup.transpose()?;
 
     let mut layout = Layout::open(&arguments.common, system)?;
+    for site in &mut layout.sites {
+        site.config.cluster = arguments.cluster;
+        let listen = arguments.placement.listen_peer_urls.as_ref();
+        site.config.listen = listen.map(|url| url.address.clone());
+    }
     if arguments.recover {
-        return restore::recover(&layout.sites[0].config);
+        return restore::recover(&layout.sites[0].config).await;
     }
 
     let mut members = Vec::new();
     let running = async {
         let mut endings = Vec::new();
         for mut site in layout.sites.drain(..) {
-            site.config.cluster = arguments.cluster;
-            let listen = arguments.placement.listen_peer_urls.as_ref();
-            site.config.listen = listen.map(|url| url.address.clone());
             if let Some(backup) = backup {
                 backup.restore(&mut site)?;
             }

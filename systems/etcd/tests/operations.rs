@@ -126,6 +126,19 @@ async fn the_last_member_starts_a_new_cluster() {
 }
 
 #[tokio::test]
+async fn a_recovery_is_refused_while_a_majority_works() {
+    let (mut cluster, [first, _, last]) = start(&[]).await;
+    cluster.kill(3);
+    until(async || first.put("missed", "by the third").await.is_ok()).await;
+
+    let refusal = cluster.start(3, &["--recover"]).unwrap_err().to_string();
+    assert!(refusal.contains("the cluster has a majority"), "{refusal}");
+
+    cluster.start(3, &[]).unwrap();
+    until(async || last.get("missed").await.is_ok_and(|found| found.is_some())).await;
+}
+
+#[tokio::test]
 async fn a_full_store_has_an_alarm_until_deletions_and_a_compaction() {
     let (mut cluster, [client]) = start(&["--quota-backend-bytes", "1000"]).await;
     let alarms = async || client.call::<AlarmResponse>("Alarm", Empty {}).await.unwrap().alarms;

@@ -12,11 +12,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate::{Config, Node, NodeId};
 use quorate_coordination::{Failed, Store};
-use quorate_systems::{Failure, Site, System, cannot_restore, check_backup, say};
+use quorate_systems::{Failure, Site, System, cannot_restore, check_backup, check_recovery, say};
 use tracing::warn;
 
 use crate::Arguments;
-use crate::member::Member;
+use crate::member::{COMMAND_BYTES_MAX, Member, REQUEST_TIMEOUT};
 use crate::services::{members, snapshot};
 
 /// The file of `--restore`.
@@ -72,7 +72,14 @@ impl<'a> Backup<'a> {
 }
 
 /// Makes the directory of a stopped member the origin of a new cluster.
-pub(super) fn recover(config: &Config) -> Result<(), Failure> {
+pub(super) async fn recover(config: &Config) -> Result<(), Failure> {
+    let mut as_member = config.clone();
+    as_member.founders.clear();
+    as_member.creates_directory = false;
+    as_member.max_command_bytes = COMMAND_BYTES_MAX;
+    as_member.request_timeout = REQUEST_TIMEOUT;
+    check_recovery::<Store>(&as_member, "member").await?;
+
     let mark = config.data.join(MARK);
     File::create(&mark)?;
     quorate::recover_alone(config).inspect_err(|_| _ = fs::remove_file(&mark))?;
