@@ -1,11 +1,16 @@
 //! The size of a store, and a disk without room for it.
 
 use std::fs;
+use std::io;
 use std::path::Path;
+use std::pin::Pin;
 use std::process::{Command, Output};
+use std::task::{Context, Poll, ready};
 
+use futures::channel::mpsc;
+use futures::{AsyncWrite, StreamExt as _};
 use quorate::store::{Change, Store as _};
-use quorate::{Client, ClientConfig, OnDisk, found_alone};
+use quorate::{Client, ClientConfig, Host, HostConfig, NodeId, OnDisk, found_alone};
 use quorate_harness::wait_async::until;
 use quorate_redb::Redb;
 use quorate_sim::Disk;
@@ -50,6 +55,32 @@ async fn an_idle_backup_ends_once_the_store_has_grown() {
     assert!(format!("{error:?}").contains("has dropped the idle backup"), "{error:?}");
 }
 
+#[tokio::test]
+#[ignore = "campaign"]
+async fn an_idle_backup_of_a_host_ends_once_the_store_has_grown() {
+    let site = Site::new();
+    let mut config = HostConfig::new(NodeId(1), site.path(1), [(NodeId(1), site.address(1))]);
+    config.bootstrap = true;
+    let host = Host::start(config).await.unwrap();
+    let node = ListNode::on_disk(&host, "list", Redb::new()).await.unwrap();
+    for _ in 0..4 {
+        soon(node.write(Add(3 << 20))).await.unwrap();
+    }
+
+    let (pipe, unread) = mpsc::channel(0);
+    let stall = async {
+        until(async || node.status().await.unwrap().warnings.concat().contains("its backup")).await;
+        for _ in 0..20 {
+            node.write(Add(3 << 20)).await.unwrap();
+        }
+        until(async || node.status().await.unwrap().warnings.is_empty()).await;
+        unread.count().await
+    };
+    let (backup, _) = tokio::join!(host.backup(Pipe(pipe)), stall);
+    let error = backup.unwrap_err().to_string();
+    assert!(error.contains("has dropped the idle backup"), "{error}");
+}
+
 #[test]
 fn compaction_gives_the_room_of_deleted_values_back() {
     let directory = tempfile::tempdir().unwrap();
@@ -89,4 +120,30 @@ async fn compaction_refuses_a_running_node_and_a_wrong_path() {
 
 fn compact(directory: &Path) -> Output {
     Command::new(env!("CARGO_BIN_EXE_quorate-redb")).arg("compact").arg(directory).output().unwrap()
+}
+
+/// Discards its bytes. After a large write, the next one waits until the receiver takes a message.
+struct Pipe(mpsc::Sender<()>);
+
+impl AsyncWrite for Pipe {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        // Small writes pass, so that the backup gets past its head, and captures the part.
+        if bytes.len() > 64 << 10 {
+            ready!(self.0.poll_ready(context)).unwrap();
+            self.0.start_send(()).unwrap();
+        }
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
 }

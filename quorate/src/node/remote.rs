@@ -204,7 +204,7 @@ impl Backend for AnyNode {
     }
 
     fn begin_backup(&self) -> BoxFuture<'_, Result<crate::Backup, crate::BackupError>> {
-        self.backup()
+        Box::pin(self.begin_hosted_backup())
     }
 
     fn begin_stop(&self) {

@@ -43,8 +43,13 @@ impl DataDir {
     /// Returns the size of the files, without those in subdirectories.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
+        self.bytes_of_files(|_| true)
+    }
+
+    /// Like [`used_bytes`](Self::used_bytes), for the files whose names `is_counted` selects.
+    pub fn bytes_of_files(&self, is_counted: impl Fn(&str) -> bool) -> u64 {
         let names = self.disk.list().unwrap_or_default();
-        names.iter().map(|name| self.file_bytes(name)).sum()
+        names.iter().filter(|name| is_counted(name)).map(|name| self.file_bytes(name)).sum()
     }
 
     fn reserve_bytes(&self) -> u64 {

@@ -1,14 +1,16 @@
-//! The backups that remote clients are fetching. Each holds an encoded state, a view of a store,
-//! or a position in the keys of a sharded cluster.
+//! The backups that remote clients and hosts are fetching. Each holds an encoded state, a view of a
+//! store, or a position in the keys of a sharded cluster.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::{StreamExt as _, stream};
 use quorate_consensus::Index;
-use quorate_core::{Disk as _, File as _, Instant, Runtime as _, Timer as _};
+use quorate_core::{Instant, Runtime as _, Timer as _};
 use quorate_host::internal::{AnyRuntime, Place};
+use quorate_wal::data_dir::DataDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::admin::backup::{Backup, BackupError, Pieces};
@@ -17,11 +19,12 @@ use crate::config::Config;
 use crate::node::AnyNode;
 use crate::protocol::calls::Answer;
 
+#[derive(Clone)]
 pub(crate) struct Backups {
     runtime: AnyRuntime,
     kept: Arc<Kept>,
     /// One backup is encoded at a time, because that needs a clone of the state.
-    encoding: Semaphore,
+    encoding: Arc<Semaphore>,
 }
 
 type Kept = Mutex<BTreeMap<u64, KeptBackup>>;
@@ -45,9 +48,16 @@ struct Sequence {
     last_piece: Option<Bytes>,
 }
 
+/// Reads a kept backup in its order, and frees it when it is dropped.
+struct Reader {
+    backups: Backups,
+    backup: u64,
+    taken: u64,
+}
+
 impl Backups {
     pub(crate) fn new(runtime: AnyRuntime) -> Self {
-        Self { runtime, kept: Arc::default(), encoding: Semaphore::new(1) }
+        Self { runtime, kept: Arc::default(), encoding: Arc::new(Semaphore::new(1)) }
     }
 
     /// Keeps the backup of a sharded cluster, if there is room for it.
@@ -152,27 +162,59 @@ impl Sequence {
     }
 }
 
+impl Reader {
+    async fn next(mut self) -> Result<Option<(Bytes, Self)>, BackupError> {
+        let Answer::Value { value, .. } = self.backups.piece(self.backup, self.taken).await? else {
+            return Ok(None);
+        };
+        self.taken += 1;
+        Ok(Some((value, self)))
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        lock(&self.backups.kept).remove(&self.backup);
+    }
+}
+
 impl AnyNode {
     pub(super) async fn begin_remote_backup(
         &self,
         patience: Duration,
     ) -> Result<Answer, ClientError> {
-        let backups = &self.remote().backups;
-        let _permit = backups.reserve()?;
+        let _permit = self.remote().backups.reserve()?;
         let pieces = self.encode_backup(patience).await.map_err(|error| match error {
             BackupError::Read(error) => error.into(),
             other => ClientError::Refused { reason: other.to_string() },
         })?;
+        Ok(Answer::Backup { backup: self.keep_backup(pieces) })
+    }
 
-        let runtime = &backups.runtime;
+    /// Begins a backup for the host, whose own client may die like any other.
+    pub(super) async fn begin_hosted_backup(&self) -> Result<Backup, BackupError> {
+        let backups = &self.remote().backups;
+        // The host limits the number of its backups, so this one may wait for its turn.
+        let _permit = backups.encoding.acquire().await;
+        let pieces = self.encode_backup(Duration::MAX).await?;
+
+        let reader =
+            Reader { backups: backups.clone(), backup: self.keep_backup(pieces), taken: 0 };
+        Backup::from_pieces(stream::try_unfold(reader, Reader::next).boxed()).await
+    }
+
+    /// Returns the id of the new backup.
+    fn keep_backup(&self, pieces: Pieces) -> u64 {
+        let backups = &self.remote().backups;
         let view_bytes = pieces.view_bytes();
         let backup = backups.keep(Source::Node(pieces));
+
         if let Some(bytes) = view_bytes {
-            let config = self.config.clone();
+            let kept = Arc::downgrade(&backups.kept);
             let max_growth = bytes.max(GROWTH_BYTES_MIN);
-            runtime.spawn(limit_growth(Arc::downgrade(&backups.kept), backup, config, max_growth));
+            backups.runtime.spawn(limit_growth(kept, backup, self.config.clone(), max_growth));
         }
-        Ok(Answer::Backup { backup })
+        backup
     }
 }
 
@@ -204,7 +246,7 @@ async fn limit_growth(kept: Weak<Kept>, backup: u64, config: Config, max_growth:
     let mut bytes_at_last_use = None;
     loop {
         let place = config.place();
-        let Ok(bytes) = runtime.blocking(move || store_bytes(&place)).await else { return };
+        let Ok(bytes) = runtime.blocking(move || store_bytes(place)).await else { return };
 
         match kept.upgrade().and_then(|kept| lock(&kept).get(&backup).map(|it| it.used_at)) {
             None => return,
@@ -224,15 +266,9 @@ async fn limit_growth(kept: Weak<Kept>, backup: u64, config: Config, max_growth:
 }
 
 /// Returns the size of all files except the log. Blocks.
-fn store_bytes(place: &Place) -> u64 {
-    let Ok(directory) = place.open() else { return 0 };
-    let others = directory.list().into_iter().flatten().filter(|name| !name.ends_with(".wal"));
-    let bytes_of = |name: String| match place.system_path() {
-        // Closing a file would release the POSIX locks that a store has on it.
-        Some(path) => path.join(name).metadata().map(|file| file.len()),
-        None => directory.open(&name)?.len(),
-    };
-    others.flat_map(bytes_of).sum()
+fn store_bytes(place: Place) -> u64 {
+    let Ok(Some(directory)) = DataDir::find(place) else { return 0 };
+    directory.bytes_of_files(|name| !name.ends_with(".wal"))
 }
 
 fn lock(kept: &Kept) -> MutexGuard<'_, BTreeMap<u64, KeptBackup>> {
