@@ -45,7 +45,7 @@ impl HostBuilder {
     ///
     /// A `Node` restarts as a single-node cluster on its member with the lowest id, and then adds
     /// the other members as voters. It serves once a majority of them runs with the same backup.
-    /// All other parts need hosts with the same ids as before, but the addresses may differ.
+    /// Parts without Raft need hosts with the same ids as before, but the addresses may differ.
     ///
     /// # Errors
     ///
@@ -212,16 +212,8 @@ fn copy_section(
         directory.remove(name)?;
     }
 
-    let disk = directory.place().open()?;
-    let copy = disk.create_new(UNFINISHED)?;
-    let mut offset = 0;
-    let mut block = blocks.next_block()?;
-    while let Block::Data(data) = block {
-        copy.write_all_at(offset, &data)?;
-        offset += data.len() as u64;
-        block = blocks.next_block()?;
-    }
-    copy.sync_data()?;
+    // The copy may have filled the disk, which the other parts need too.
+    let block = copy_data(blocks, directory).inspect_err(|_| _ = directory.remove(UNFINISHED))?;
 
     let mut file = section.file.clone();
     if section.form == Form::State {
@@ -231,8 +223,28 @@ fn copy_section(
     file.save(&directory.place())?;
 
     // The rename commits the restore. Before it, a start finds no data, and holds the part.
+    let disk = directory.place().open()?;
     disk.rename(UNFINISHED, if section.form == Form::State { STATE } else { LOGS })?;
     disk.sync_dir()?;
+    Ok(block)
+}
+
+/// Writes the next blocks of data into the file `UNFINISHED`. Returns the first block after them.
+fn copy_data(
+    blocks: &mut BlockReader<impl Read>,
+    directory: &DataDir,
+) -> Result<Block, AdminError> {
+    let copy = directory.place().open()?.create_new(UNFINISHED)?;
+    directory.place().make_private(UNFINISHED);
+
+    let mut offset = 0;
+    let mut block = blocks.next_block()?;
+    while let Block::Data(data) = block {
+        copy.write_all_at(offset, &data)?;
+        offset += data.len() as u64;
+        block = blocks.next_block()?;
+    }
+    copy.sync_data()?;
     Ok(block)
 }
 

@@ -33,12 +33,7 @@ impl StagedWriter {
 
         let temporary = partial_name(config.runtime().random());
         let file = directory.create_new(&temporary)?;
-        #[cfg(unix)]
-        if let Some(path) = config.place().system_path() {
-            // Like each backup, the copy is private. Some file systems have no permissions.
-            let private = std::os::unix::fs::PermissionsExt::from_mode(0o600);
-            _ = std::fs::set_permissions(path.join(&temporary), private);
-        }
+        config.place().make_private(&temporary);
         Ok(Self { directory, file, temporary, offset: 0 })
     }
 
