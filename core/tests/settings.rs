@@ -70,6 +70,12 @@ fn mistakes_are_refused_with_their_reason() {
 }
 
 #[test]
+fn a_capital_m_is_neither_minutes_nor_months() {
+    assert_eq!(parse_duration("5m"), Some(Duration::from_secs(300)));
+    assert_eq!(parse_duration("5M"), None);
+}
+
+#[test]
 fn a_duration_that_overflows_is_refused() {
     for seconds in ["18446744073709551615s", "18 446 744 073 709 551 615 s"] {
         assert_eq!(parse_duration(seconds), Some(Duration::from_secs(u64::MAX)));

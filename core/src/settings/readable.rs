@@ -127,10 +127,15 @@ optional!(usize);
 /// Returns the duration that `text` describes, such as `1h 30m`.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    if may_overflow(text) {
+    if may_overflow(text) || has_ambiguous_unit(text) {
         return None;
     }
     humantime::parse_duration(text).ok()
+}
+
+/// `humantime` would read "5M" as five months.
+fn has_ambiguous_unit(text: &str) -> bool {
+    text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M")
 }
 
 /// Returns whether the parts of `text` could add up to 2^64 seconds, at which `humantime` panics.
@@ -190,8 +195,7 @@ impl<'de> Visitor<'de> for DurationVisitor {
         if text == FOREVER {
             return Ok(Duration::MAX);
         }
-        // `humantime` would read "5M" as five months.
-        if text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M") {
+        if has_ambiguous_unit(text) {
             return Err(E::custom("the unit `M` is ambiguous: write `m` for minutes, or `months`"));
         }
         parse_duration(text).ok_or_else(|| E::custom(format_args!("expected {DURATION_FORM}")))
