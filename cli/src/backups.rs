@@ -87,6 +87,11 @@ pub(crate) async fn restore(node: &StoppedNode, file: &Path, is_forced: bool) ->
         return bucket::restore(node, url, is_forced).await;
     }
 
+    if padding::unpadded_bytes(file).is_some() {
+        // Only the server knows how to keep the leases.
+        return Err("this is a snapshot of mini-etcd: pass it to `mini-etcd --restore`".into());
+    }
+
     let source = open(file, "restoring")?;
     let seekable = if !is_pipe(file) && file.is_file() { Some(File::open(file)?) } else { None };
     restore_from(node, source, seekable, is_forced).await

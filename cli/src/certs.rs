@@ -11,7 +11,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use quorate::quorate_core::Disk as _;
 use quorate::{NodeId, Right};
+use quorate_host::internal::Place;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SerialNumber, date_time_ymd,
@@ -82,7 +84,7 @@ pub(crate) fn run(order: &Order) -> Outcome {
         }
     }
 
-    fs::create_dir_all(&order.out).map_err(failed(&order.out))?;
+    Place::from(&order.out).create().map_err(failed(&order.out))?;
     let authority = authority_params(&key);
     let mut issued = Vec::new();
     if !has_authority {
@@ -154,7 +156,8 @@ impl Pair {
 
     fn write(&self, certificate: &str, key: &KeyPair) -> Result<(), CertsError> {
         create(&self.key, &key.serialize_pem(), 0o600)?;
-        create(&self.certificate, certificate, 0o644)
+        create(&self.certificate, certificate, 0o644)?;
+        sync_name(&self.certificate)
     }
 
     /// Replaces the certificate in one step. A link to it stays a link.
@@ -165,7 +168,8 @@ impl Pair {
         _ = fs::remove_file(&partial);
 
         create(&partial, certificate, 0o644)?;
-        fs::rename(&partial, &path).map_err(failed(&path))
+        fs::rename(&partial, &path).map_err(failed(&path))?;
+        sync_name(&path)
     }
 }
 
@@ -244,6 +248,12 @@ fn create(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     _ = mode;
     let mut file = options.open(path).map_err(failed(path))?;
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed(path))
+}
+
+/// Syncs the directory of `file`, so that a power failure cannot undo what the report says.
+fn sync_name(file: &Path) -> Result<(), CertsError> {
+    let directory = file.parent().unwrap_or(file);
+    Place::from(directory).open().and_then(|it| it.sync_dir()).map_err(failed(directory))
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> CertsError {

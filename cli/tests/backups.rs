@@ -45,6 +45,7 @@ async fn only_a_whole_backup_is_restored_and_only_into_an_empty_directory() {
     padded.extend((whole.len() as u64).to_be_bytes().into_iter().chain([0xaa; 32]));
     fs::write(site.path("padded"), &padded).unwrap();
     site.succeed("verify padded").await;
+    site.fail("restore padded --config n2.toml", "`mini-etcd --restore`").await;
     padded[whole.len() - 12] ^= 1;
     fs::write(site.path("padded"), &padded).unwrap();
     site.fail("verify padded", "corrupt").await;
