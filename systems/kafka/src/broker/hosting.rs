@@ -1,7 +1,7 @@
 //! Makes the replicas, the directories and the peers of this broker match the topology.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -117,7 +117,11 @@ async fn remove_directory(broker: &Broker, id: LogId) {
         // renaming, and needs the deletion most.
         let renamed = trash.join(id.0.to_string());
         match fs::create_dir_all(&trash).and_then(|()| fs::rename(&directory, &renamed)) {
-            Ok(()) => fs::remove_dir_all(renamed),
+            Ok(()) => {
+                // Else a power failure could undo the renaming, but not the deletions.
+                _ = File::open(directory.parent().unwrap_or(&trash)).and_then(|it| it.sync_all());
+                fs::remove_dir_all(renamed)
+            }
             Err(_) => fs::remove_dir_all(directory),
         }
     };
