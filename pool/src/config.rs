@@ -1,7 +1,6 @@
 //! The settings of a pool.
 
 use std::fmt;
-use std::hash::{BuildHasher as _, RandomState};
 use std::num::{NonZeroU16, NonZeroU32, NonZeroUsize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,8 +106,8 @@ impl Default for Config {
                 open_for_max: Duration::from_secs(10),
                 ..breaker::Config::default()
             },
-            // The standard library takes the keys of its hashers from the system.
-            seed: RandomState::new().hash_one(()),
+            #[expect(clippy::disallowed_methods, reason = "each pool must draw its own pauses")]
+            seed: quorate_core::system::random(),
             address: Arc::new(address_in_metadata),
             placement: Arc::new(rendezvous),
             balancer: None,

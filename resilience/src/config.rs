@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::Instant;
+pub(crate) use quorate_core::system::nanos;
 use thiserror::Error;
 
 /// A setting is out of range.
@@ -63,12 +64,6 @@ pub(crate) fn lasts_within(
 /// Checks that a duration is not zero.
 pub(crate) fn lasts(field: &'static str, found: Duration) -> Result<(), ConfigError> {
     lasts_within(field, found, Duration::from_nanos(1), Duration::MAX)
-}
-
-/// Returns a duration in nanoseconds. Durations above 584 years are the greatest `u64`.
-#[inline]
-pub(crate) fn nanos(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// The greatest instant. A deadline or timeout at this instant never expires.

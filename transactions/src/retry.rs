@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_core::system::nanos;
 use quorate_core::{SplitMix64, exponential_backoff};
 
 /// Returns the pause after the attempt `attempt`, which counts from 1.
@@ -11,7 +12,7 @@ use quorate_core::{SplitMix64, exponential_backoff};
 /// names the request, so that different requests have different pauses.
 pub(crate) fn pause(min: Duration, max: Duration, seed: u64, attempt: u32) -> Duration {
     let ceiling = exponential_backoff(min, max, attempt.saturating_sub(1));
-    let span = u64::try_from(ceiling.saturating_sub(min).as_nanos()).unwrap_or(u64::MAX);
+    let span = nanos(ceiling.saturating_sub(min));
     let mut random = SplitMix64::new(SplitMix64::new(seed).next_u64() ^ u64::from(attempt));
     min.saturating_add(Duration::from_nanos(random.below(span.max(1))))
 }

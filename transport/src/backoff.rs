@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use quorate_core::SplitMix64;
+use quorate_core::system::nanos;
 
 /// Decorrelated jitter. It prevents nodes that have lost the same peer from dialing it at the same
 /// times.
@@ -17,7 +18,6 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     pub(crate) fn new(min: Duration, max: Duration, seed: u64) -> Self {
-        let nanos = |duration: Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         // After a shorter wait, a task whose dials fail at once might never yield.
         let min = nanos(min).clamp(1_000_000, u64::MAX - 1);
         let max = nanos(max);

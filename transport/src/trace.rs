@@ -1,7 +1,5 @@
 //! The trace that a request belongs to, and its HTTP headers.
 
-use std::hash::{BuildHasher as _, RandomState};
-
 /// A W3C trace context. It joins the requests of one operation across services.
 ///
 /// [`Client::call_in`](crate::rpc::Client::call_in) passes it on unchanged. A service that records
@@ -127,9 +125,10 @@ impl TraceContext {
     }
 }
 
-/// Returns a number above 0. Each `RandomState` has other keys, which stem from the system.
+/// Returns a number above 0.
+#[expect(clippy::disallowed_methods, reason = "an id must differ between processes")]
 fn random_id() -> u64 {
-    RandomState::new().hash_one(()).max(1)
+    quorate_core::system::random().max(1)
 }
 
 /// Reads exactly `N` bytes, at most 16, from lower-case hex digits.

@@ -1,7 +1,5 @@
 //! Identifiers of 16 bytes, as in RFC 9562.
 
-use std::hash::{BuildHasher as _, RandomState};
-
 use bytes::Bytes;
 use quorate_partitioning::CassandraMurmur3;
 use serde::{Deserialize, Serialize};
@@ -57,7 +55,7 @@ impl Uuid {
 }
 
 pub(crate) fn random() -> u64 {
-    RandomState::new().hash_one(0)
+    quorate_core::system::random()
 }
 
 const fn time_fields(ticks: u64) -> u64 {

@@ -8,7 +8,6 @@ mod startup;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -239,7 +238,7 @@ impl Broker {
 
 /// Returns a number that differs in each call and each process.
 pub(crate) fn random() -> u64 {
-    RandomState::new().hash_one(0)
+    quorate::quorate_core::system::random()
 }
 
 /// The name has the cluster, so that the logs of another one are never used or deleted.

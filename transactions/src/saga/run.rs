@@ -5,7 +5,6 @@ pub(crate) mod part;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
-use std::hash::{BuildHasher as _, RandomState};
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::time::Duration;
@@ -450,7 +449,8 @@ fn restore(
     storage: &impl Storage<Record>,
     now: Instant,
 ) -> Result<(Executor, Identity), OpenError> {
-    let writer = writer_id(RandomState::new().hash_one(now));
+    #[expect(clippy::disallowed_methods, reason = "the id must differ between processes")]
+    let writer = writer_id(quorate_core::system::random());
     let mut identity = Identity { owner: config.owner, writer, version_1_records: 0 };
     // The records are streamed. A read error ends the stream, and is returned before any error that
     // the missing records cause.
