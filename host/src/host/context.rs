@@ -26,7 +26,8 @@ pub(super) struct Context {
     /// The runtime for connections to other hosts. The same as `runtime`, unless the user has
     /// supplied a transport.
     pub(super) peer_runtime: AnyRuntime,
-    pub(super) network: Network,
+    /// The transport of `HostBuilder::transport` uses node ids as addresses.
+    pub(super) has_user_transport: bool,
     /// The address of the port, if the host has one.
     pub(super) address: Option<SocketAddr>,
     pub(super) security: Security,
@@ -38,17 +39,6 @@ pub(super) struct Context {
     pub(super) main_part_hosts: Mutex<MainPartHosts>,
     /// The problems of the host itself, by their topics.
     pub(super) warnings: Mutex<BTreeMap<&'static str, String>>,
-}
-
-/// The source of the connections of a host.
-#[derive(Clone, Copy, Eq, PartialEq)]
-pub(super) enum Network {
-    /// The sockets of the operating system, on the default runtime.
-    System,
-    /// The sockets of the runtime passed to `HostBuilder::runtime`.
-    UserRuntime,
-    /// The transport passed to `HostBuilder::transport`, which uses node ids as addresses.
-    UserTransport,
 }
 
 /// The directories of a host and of its parts.
@@ -85,7 +75,7 @@ impl Context {
     /// Returns the addresses of `node`. A removed host still has them, because it may still run a
     /// part with fixed members.
     pub(super) fn addresses_of(&self, node: NodeId) -> Vec<String> {
-        if self.network == Network::UserTransport {
+        if self.has_user_transport {
             return vec![node.to_string()];
         }
 

@@ -13,7 +13,6 @@ use quorate_core::NodeId;
 
 use super::admin::{AdminError, Request, Selection, Statuses, call, connect};
 use super::bootstrap::list;
-use super::context::Network;
 use super::status::STOPPED;
 use super::tunnel::check_address;
 use super::{Host, HostStatus, MemberChange, Members, Shared};
@@ -240,7 +239,7 @@ impl Shared {
     /// Checks that `node` answers at `address`, and returns the address to store. With a mistyped
     /// address, every part would wait for a member that never arrives.
     async fn check_new_host(&self, node: NodeId, address: &str) -> Result<String, String> {
-        let address = if self.context.network == Network::UserTransport {
+        let address = if self.context.has_user_transport {
             node.to_string()
         } else {
             check_address(address).map_err(|reason| format!("the address is wrong: {reason}"))?;

@@ -14,7 +14,7 @@ use quorate_transport::tcp::Tcp;
 use quorate_wal::data_dir::Place;
 
 use super::bootstrap::{Candidate, Hold};
-use super::context::{Context, Network};
+use super::context::Context;
 use super::dial::{ChannelNetwork, FormerPeers};
 use super::part_file::PartFile;
 use super::preamble::{Channel, Preamble};
@@ -145,13 +145,6 @@ impl Part {
         self.0.host.addresses_of(node).into_iter().next()
     }
 
-    /// Returns the host's listening address, unless it has none or uses a custom runtime or
-    /// transport.
-    #[must_use]
-    pub fn system_port(&self) -> Option<SocketAddr> {
-        self.0.host.address.filter(|_| self.0.host.network == Network::System)
-    }
-
     /// Returns the plain runtime of the host. Its connections are not routed to any part.
     #[must_use]
     pub fn runtime(&self) -> &AnyRuntime {
@@ -195,10 +188,7 @@ impl Part {
 
     /// Checks the address of a new member, in the forms that this host dials.
     pub fn check_address(&self, address: &str) -> Result<(), &'static str> {
-        match self.0.host.network {
-            Network::UserTransport => Ok(()),
-            Network::System | Network::UserRuntime => check_address(address),
-        }
+        if self.0.host.has_user_transport { Ok(()) } else { check_address(address) }
     }
 
     /// Returns why the part is held. It then has no connections, and must acknowledge nothing.

@@ -19,7 +19,7 @@ use quorate_wal::data_dir::DataDir;
 
 use super::backup::Sessions;
 use super::config::invalid;
-use super::context::{Context, Disks, Network, failed};
+use super::context::{Context, Disks, failed};
 use super::restore::Recoveries;
 use super::root::HostDirectory;
 use super::router::{NO_ADDRESS, Router};
@@ -99,7 +99,7 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
 async fn open_network(builder: HostBuilder) -> Result<(Arc<Context>, Services), StartError> {
     let HostBuilder { config, runtime, transport, open_disk, disk_upkeep } = builder;
     config.check()?;
-    let mut network = if runtime.is_some() { Network::UserRuntime } else { Network::System };
+    let has_user_transport = transport.is_some();
     let runtime = runtime.map_or_else(background_runtime, Ok).map_err(StartError::Thread)?;
     if !runtime.is_simulated() {
         wait_for_dropped_hosts(&runtime).await;
@@ -130,7 +130,6 @@ async fn open_network(builder: HostBuilder) -> Result<(Arc<Context>, Services), 
         let (with_transport, frames) = add_transport(&runtime);
         peer_runtime = with_transport;
         pump = Some(frames);
-        network = Network::UserTransport;
         let (listener, _) =
             peer_runtime.listen(NO_ADDRESS).expect("a new transport has no listener");
         services.push(Arc::clone(&router).keep_accepting(listener).boxed());
@@ -141,7 +140,7 @@ async fn open_network(builder: HostBuilder) -> Result<(Arc<Context>, Services), 
         config,
         runtime,
         peer_runtime,
-        network,
+        has_user_transport,
         address,
         security,
         router,

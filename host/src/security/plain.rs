@@ -37,11 +37,6 @@ impl Security {
         Access(())
     }
 
-    #[must_use]
-    pub fn has_tls(&self) -> bool {
-        false
-    }
-
     pub async fn keep_reloading(self, _: AnyRuntime) {}
 
     pub fn reload_if_due(&self, _: &AnyRuntime) {}

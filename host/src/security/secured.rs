@@ -73,11 +73,6 @@ impl Security {
         self.certificates.as_ref().map(|loaded| Access::new(&loaded.config)).unwrap_or_default()
     }
 
-    #[must_use]
-    pub fn has_tls(&self) -> bool {
-        self.certificates.is_some()
-    }
-
     /// Reloads the files periodically, forever. Returns at once without TLS.
     pub async fn keep_reloading(self, runtime: AnyRuntime) {
         let Some(certificates) = self.certificates else { return };

@@ -105,7 +105,7 @@ impl Value {
     pub fn node(self) -> Converted<NodeId> {
         match self {
             Self::Number(number) => Ok(NodeId(number)),
-            Self::Text(text) | Self::Variable(text) => parse_node(&text).ok_or(NO_NODE),
+            Self::Text(text) | Self::Variable(text) => text.parse().map_err(|_| NO_NODE),
             _ => Err(NO_NODE),
         }
     }
@@ -117,7 +117,7 @@ impl Value {
     pub fn peers(self) -> Converted<BTreeMap<NodeId, String>> {
         let mut peers = BTreeMap::new();
         for (node, address) in self.pairs().ok_or(NO_PEERS)? {
-            let node = parse_node(&node).ok_or(NO_PEERS)?;
+            let node = node.parse::<NodeId>().map_err(|_| NO_PEERS)?;
             if peers.insert(node, address.text().map_err(|_| NO_PEERS)?).is_some() {
                 return Err("a node occurs twice");
             }
@@ -148,12 +148,6 @@ impl Value {
             _ => Err("expected a list in brackets"),
         }
     }
-}
-
-/// Reads `3`, or `n3` as the status prints it.
-fn parse_node(text: &str) -> Option<NodeId> {
-    let text = text.trim();
-    text.strip_prefix('n').unwrap_or(text).parse().ok().map(NodeId)
 }
 
 /// A stub that lets callers compile without the feature `toml`, when there are no values to parse.

@@ -70,23 +70,8 @@ impl Handle {
         name: &str,
         value: impl Value,
     ) -> Result<(), Error> {
-        self.signal_with_key_in(tx, name, "", value).await
-    }
-
-    /// Adds a [`signal_with_key`](Self::signal_with_key) to `tx`.
-    ///
-    /// # Errors
-    ///
-    /// The errors of [`signal_in`](Self::signal_in).
-    pub async fn signal_with_key_in(
-        &self,
-        tx: &mut PgTransaction<'_>,
-        name: &str,
-        key: &str,
-        value: impl Value,
-    ) -> Result<(), Error> {
         let database = self.workflows.database();
-        let outgoing = Outgoing::new(name, key, value, database.config().max_payload_bytes)?;
+        let outgoing = Outgoing::new(name, "", value, database.config().max_payload_bytes)?;
         self.store(tx, self.row_id()?, &outgoing).await.map_err(|error| database.explain(error))?
     }
 
