@@ -13,6 +13,7 @@
 //! host 4 1 added shop-4:7100      id, version of the entry, `added` or `removed`, address or `-`
 //! restored poll 1798761600000     the time of the backup from which this host restored a part
 //! claim sagas@2 81 0 3 77 4096 0  the last `Claim` seen from a local part (see `claims.rs`)
+//! optional ..                     a line of a later version, which this one may drop
 //! end
 //! ```
 
@@ -74,7 +75,7 @@ impl Catalog {
             // The longest valid line has eight words, so a ninth is enough to reject it.
             let words: Vec<&str> = line.split_whitespace().take(9).collect();
             match words[..] {
-                [] => {}
+                [] | ["optional", ..] => {}
                 ["identity", number] => {
                     catalog.identity = Some(u64::from_str_radix(number, 16).ok()?);
                 }

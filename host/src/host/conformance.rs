@@ -53,6 +53,13 @@ fn a_restored_part_keeps_its_line() {
 }
 
 #[test]
+fn only_optional_lines_of_a_later_version_are_dropped() {
+    let with_line = |line| Catalog::parse(&format!("quorate-catalog 1\n{line}\nend\n"));
+    assert_eq!(with_line("optional zone 4 west"), Some(Catalog::default()));
+    assert_eq!(with_line("zone 4 west"), None);
+}
+
+#[test]
 fn requests_keep_their_bytes() {
     let selection = Selection { is_forced: true, ..Selection::of(&["p"]) };
     let add = MemberChange::Add { node: NodeId(2), address: "a:1".into() };
