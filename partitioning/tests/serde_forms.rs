@@ -93,8 +93,8 @@ fn the_json_of_placements_never_changes() {
 #[track_caller]
 fn assert_json<T: Debug + DeserializeOwned + PartialEq + Serialize>(value: &T, parts: &[&str]) {
     let stored = parts.concat();
-    assert_eq!(serde_json::to_string(value).unwrap(), stored);
-    assert_eq!(serde_json::from_str::<T>(&stored).unwrap(), *value);
+    assert_eq!(serde_json::to_string(value).expect("JSON can hold it"), stored);
+    assert_eq!(serde_json::from_str::<T>(&stored).expect("JSON can hold it"), *value);
 }
 
 #[test]
