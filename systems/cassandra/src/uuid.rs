@@ -54,6 +54,7 @@ impl Uuid {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "ids must differ between processes")]
 pub(crate) fn random() -> u64 {
     quorate_core::system::random()
 }

@@ -237,6 +237,7 @@ impl Broker {
 }
 
 /// Returns a number that differs in each call and each process.
+#[expect(clippy::disallowed_methods, reason = "ids must differ between processes")]
 pub(crate) fn random() -> u64 {
     quorate::quorate_core::system::random()
 }
