@@ -58,8 +58,10 @@ async fn a_wrong_start_ends_with_one_line() {
     let pinned = std::fs::read_to_string(cassandra.cluster.directory(1).join("CLUSTER"));
     assert_eq!(pinned.unwrap(), "the nodes 1,2 of \"mini-cassandra\"\n");
     let used = cassandra.cluster.address(2);
+    // Each start fails before it opens a port for its peers.
+    let peer = |id: u32| format!("{id:x}=127.0.0.1:{id}");
     let node = |id, count| {
-        let peers: Vec<_> = (1..=count).map(|id: u32| format!("{id:x}=127.0.0.1:0")).collect();
+        let peers: Vec<_> = (1..=count).map(peer).collect();
         format!("--id {id} --peers {} --listen 127.0.0.1:0", peers.join(","))
     };
     let cases = [

@@ -115,7 +115,7 @@ async fn the_last_member_starts_a_new_cluster() {
     let refused = last.call::<Empty>("Snapshot", Empty {}).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
 
-    cluster.start(3, &["--recover"]).unwrap();
+    assert_eq!(recover(&mut cluster, 3).await, 0);
     cluster.start(3, &[]).unwrap();
     for id in [1, 2] {
         cluster.start(id, &["--join"]).unwrap();
@@ -131,8 +131,8 @@ async fn a_recovery_is_refused_while_a_majority_works() {
     cluster.kill(3);
     until(async || first.put("missed", "by the third").await.is_ok()).await;
 
-    let refusal = cluster.start(3, &["--recover"]).unwrap_err().to_string();
-    assert!(refusal.contains("the cluster has a majority"), "{refusal}");
+    assert_eq!(recover(&mut cluster, 3).await, 1);
+    assert!(cluster.log(3).contains("the cluster has a majority"), "{}", cluster.log(3));
 
     cluster.start(3, &[]).unwrap();
     until(async || last.get("missed").await.is_ok_and(|found| found.is_some())).await;
@@ -200,4 +200,11 @@ async fn ctrl_c_removes_temporary_data_and_keeps_lasting_data() {
         assert!(child.wait().unwrap().success());
         assert_eq!(temporary.path().read_dir().unwrap().count(), directories);
     }
+}
+
+/// Runs the member `id` with `--recover`, and returns its exit code.
+async fn recover(cluster: &mut Cluster, id: u64) -> i32 {
+    cluster.start(id, &["--recover"]).unwrap();
+    until(async || cluster.exit_code(id).is_some()).await;
+    cluster.exit_code(id).unwrap()
 }

@@ -74,25 +74,3 @@ impl Failed {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn failures_keep_their_text() {
-        let cases = [
-            (Failed::Refused { step: "a".into(), reason: "b\nc".into() }, "refused\na\nb\nc"),
-            (Failed::Exhausted { step: "a".into(), last_error: "b".into() }, "exhausted\na\nb"),
-            (Failed::TooLarge { step: "a".into() }, "too large\na"),
-            (Failed::TimedOut { signal: "a".into() }, "timed out\na"),
-            (Failed::Cancelled, "cancelled"),
-            (Failed::Expired, "expired"),
-            (Failed::aborted("a\nb"), "aborted\na\nb"),
-        ];
-        for (failed, stored) in cases {
-            assert_eq!(failed.encode(), stored);
-            assert_eq!(Failed::decode(stored.as_bytes()), failed);
-        }
-    }
-}

@@ -8,9 +8,11 @@ use bytes::BytesMut;
 use futures::FutureExt as _;
 use quorate_core::{Instant, Output, Protocol as _, Wire as _};
 use quorate_transactions::saga::flow::{Clock, Start};
-use quorate_transactions::saga::{Config, Delivery, Executor, Record, Resolution, SagaId, Task};
-use quorate_transactions::workflow::internal::{Outgoing, Registry, saga_id};
-use quorate_transactions::workflow::{Cause, Functions, State, days};
+use quorate_transactions::saga::{
+    Config, Delivery, Executor, Outcome, Record, Resolution, SagaId, Task,
+};
+use quorate_transactions::workflow::internal::{Outgoing, Registry, result_of, saga_id};
+use quorate_transactions::workflow::{Cause, Error, Failed, Functions, State, days};
 
 use super::services::{Saga, Services, plain, undoable};
 use super::stories::{FOREVER, functions, trip};
@@ -281,6 +283,23 @@ fn the_changes_of_a_function_that_turns_back_keep_their_bytes() {
         let mut bytes = BytesMut::new();
         record.encode(&mut bytes);
         assert_eq!(format!("{bytes:x}"), stored);
+    }
+}
+
+#[test]
+fn stored_failures_keep_their_meaning() {
+    let cases = [
+        ("refused\na\nb\nc", Failed::Refused { step: "a".into(), reason: "b\nc".into() }),
+        ("exhausted\na\nb", Failed::Exhausted { step: "a".into(), last_error: "b".into() }),
+        ("too large\na", Failed::TooLarge { step: "a".into() }),
+        ("timed out\na", Failed::TimedOut { signal: "a".into() }),
+        ("cancelled", Failed::Cancelled),
+        ("expired", Failed::Expired),
+        ("aborted\na\nb", Failed::aborted("a\nb")),
+    ];
+    for (stored, expected) in cases {
+        let result = result_of::<()>(&Outcome::Undone(stored.into()));
+        assert!(matches!(result, Some(Err(Error::Failed(it))) if it == expected), "{stored}");
     }
 }
 
