@@ -5,7 +5,7 @@ from functools import cached_property
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource
-from kafka.errors import BrokerResponseError
+from kafka.errors import BrokerResponseError, KafkaConnectionError
 
 import driver
 
@@ -43,7 +43,12 @@ class Driver:
             auto_commit_interval_ms=driver.COMMIT_MS,
         )
         while not terminated.is_set():
-            for messages in consumer.poll(timeout_ms=1000).values():
+            try:
+                batches = consumer.poll(timeout_ms=1000)
+            except KafkaConnectionError:
+                # The client has asked a killed broker for metadata, and does not retry that itself.
+                continue
+            for messages in batches.values():
                 for it in messages:
                     driver.print_message(it.partition, it.offset, it.key, it.value)
         consumer.close()
