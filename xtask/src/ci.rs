@@ -63,7 +63,7 @@ fn run_group(root: &Path, group: &[Step], logs: &Path, head_start: Duration) -> 
 }
 
 /// Tests and examples often wait for timers, so most compiling is done beside them. `tidy` is one
-/// of the tests.
+/// of the tests, and `kv` is one of the examples.
 fn before_a_merge() -> Vec<Step> {
     vec![
         Step::new("fmt --all --check"),
@@ -71,16 +71,11 @@ fn before_a_merge() -> Vec<Step> {
         Step::new("test --workspace --no-run"),
         Step::new("test --workspace"),
         Step::new("clippy --workspace --all-targets --all-features -- -D warnings").in_background(),
-        Step::new("doc --workspace --no-deps --all-features")
-            .with("RUSTDOCFLAGS", "-D warnings")
-            .in_background(),
         Step::new("xtask test --examples"),
         Step::new(format!("test {SYSTEMS} --no-run")).in_background(),
         Step::new("xtask compat stored"),
         Step::new(format!("test {SYSTEMS}")),
         Step::new(format!("clippy {SYSTEMS} --all-targets -- -D warnings")).in_background(),
-        Step::new("build --release --example kv").in_background(),
-        Step::new("run --release --example kv -- --json --writes 2000"),
     ]
 }
 
@@ -89,6 +84,9 @@ fn before_a_release(metadata: &Metadata) -> Vec<Step> {
         // The default members turn on no feature of `quorate`.
         Step::new("clippy --tests -- -D warnings"),
         Step::new("xtask test --all"),
+        Step::new("doc --workspace --no-deps --all-features")
+            .with("RUSTDOCFLAGS", "-D warnings")
+            .in_background(),
         Step::new("check --manifest-path fuzz/Cargo.toml")
             .with("RUSTFLAGS", "--cfg fuzzing")
             .in_background(),
@@ -100,6 +98,7 @@ fn before_a_release(metadata: &Metadata) -> Vec<Step> {
             .with("SAGAS", "10000"),
         Step::new("test -p quorate-object-store --test main -- --include-ignored")
             .with("S3_SERVER", "seaweedfs"),
+        Step::new("run --release --example kv -- --json --writes 2000"),
         Step::new("run --release --example sharded_kv"),
         benches(),
         Step::new("xtask compat"),
@@ -279,6 +278,9 @@ mod tests {
     fn the_commands_of_the_readme_are_steps() {
         let lines: Vec<String> = before_a_merge().iter().map(Step::line).collect();
         assert!(lines.iter().any(|line| line == "cargo test --workspace"), "{lines:?}");
+
+        let metadata = Metadata::read(root()).expect("cargo runs");
+        let lines: Vec<String> = before_a_release(&metadata).iter().map(Step::line).collect();
         assert!(lines.iter().any(|line| line.starts_with("cargo run --release --example kv")));
     }
 
