@@ -9,16 +9,10 @@ use quorate_coordination::{
     Command, Config, ConsistentCore, Done, Failed, Keys, NodeId, Refused, Revision, Store, Txn,
     restore_with_leases,
 };
+use quorate_harness::copy_directory;
 
 fn config(data: &Path) -> Config {
     Config::new(NodeId(1), data, [(NodeId(1), "127.0.0.1:0")])
-}
-
-/// Copies the directory of a stopped member, which then lacks all later writes.
-fn copy(from: &Path, to: &Path) {
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
-    }
 }
 
 #[tokio::test]
@@ -30,7 +24,7 @@ async fn after_a_recovery_tokens_rise_and_resumed_watches_end_as_compacted() {
     let grant = Command::Grant { id: None, ttl: Duration::from_secs(3600), entry };
     core.node().write(grant).await.unwrap().unwrap();
     core.stop().await;
-    copy(lost.path(), survivor.path());
+    copy_directory(lost.path(), survivor.path()).unwrap();
 
     let core = ConsistentCore::start(config(lost.path())).await.unwrap();
     for _ in 0..10 {

@@ -1,24 +1,16 @@
 //! A node on an old copy of its directory. `cargo xtask compat accidents` has further cases.
 
 use std::fs;
-use std::path::Path;
 
 use quorate::quorate_consensus::LogId;
 use quorate::simulated::{Notes, Options};
 use quorate::{Node, NodeId, Reason, StopError};
+use quorate_harness::copy_directory;
 
 use crate::lockstep::Cluster;
 use crate::site::{
     Site, Words, ends, start, stop_all, until, until_problem, until_voter, words, write,
 };
-
-fn copy_directory(from: &Path, to: &Path) {
-    _ = fs::remove_dir_all(to);
-    fs::create_dir(to).expect("there is room");
-    for entry in fs::read_dir(from).expect("the directory is there").flatten() {
-        fs::copy(entry.path(), to.join(entry.file_name())).expect("there is room");
-    }
-}
 
 /// Starts the third node again as often as it asks for that, as a supervisor does.
 async fn supervise(site: &Site, mut node: Node<Words>) -> Node<Words> {
@@ -34,7 +26,7 @@ async fn an_old_copy_forms_no_majority_and_is_rebuilt_once_the_others_work() {
     let site = Site::new();
     let [first, second, third] = site.start_three::<Words>().await;
     third.stop().await;
-    copy_directory(&site.path(3), &site.path("copy"));
+    copy_directory(&site.path(3), &site.path("copy")).unwrap();
     let third = site.start::<Words>(3).await;
 
     // With this write, the second node has heard the later run.
@@ -47,7 +39,8 @@ async fn an_old_copy_forms_no_majority_and_is_rebuilt_once_the_others_work() {
     stop_all(&[first, third]).await;
 
     // These two are a majority, and lack the second word.
-    copy_directory(&site.path("copy"), &site.path(3));
+    fs::remove_dir_all(site.path(3)).unwrap();
+    copy_directory(&site.path("copy"), &site.path(3)).unwrap();
     let third = site.start::<Words>(3).await;
     let second = site.start::<Words>(2).await;
     until_problem(&second, 3, |reason| *reason == Reason::LogWentBack).await;

@@ -8,6 +8,7 @@ use quorate::quorate_consensus::LogId;
 use quorate::simulated::{Notes, Options};
 use quorate::{Node, NodeId, ReadError, StartError, StateMachine, StopError, WriteError};
 use quorate::{found_alone, recover_alone, skip_entry};
+use quorate_harness::copy_directory;
 use quorate_redb::Redb;
 use quorate_sim::Disk;
 use serde::{Deserialize, Serialize};
@@ -31,13 +32,6 @@ async fn refusal(site: &Site) -> &'static str {
     match ListNode::start_on(site.config(1), Redb::new()).await {
         Err(StartError::OtherState { reason, .. }) => reason,
         other => panic!("{other:?}"),
-    }
-}
-
-fn copy_directory(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for file in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        fs::copy(file.path(), to.join(file.file_name())).unwrap();
     }
 }
 
@@ -178,7 +172,7 @@ async fn a_recovery_continues_after_a_store_that_is_ahead_of_its_log() {
     let second = site.join(&first, 2).await;
     first.write(Add(1)).await.unwrap();
     first.stop().await;
-    copy_directory(&site.path(1), &site.path("early"));
+    copy_directory(&site.path(1), &site.path("early")).unwrap();
     let first = site.start(1).await;
     for _ in 0..20 {
         first.write(Add(1)).await.unwrap();
@@ -239,7 +233,7 @@ async fn a_newer_store_neither_cancels_a_restore_nor_swallows_the_entries_of_a_s
     node.backup().await.unwrap().save(site.path("backup")).await.unwrap();
     node.stop().await;
     let early = Site::new();
-    copy_directory(&site.path(1), &early.path(1));
+    copy_directory(&site.path(1), &early.path(1)).unwrap();
     let node = site.start(1).await;
     for _ in 0..10 {
         node.write(Add(1)).await.unwrap();

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::fs;
 use std::future::ready;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::{BytesMut, Wire};
-use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};
+use quorate_harness::{Site, copy_directory};
 use quorate_replication::hosted::simulated::{Packet, RolesRecord};
 use quorate_replication::hosted::{
     Host, HostConfig, ReadError, Replica, ReplicaConfig, RequestError, StartError,
@@ -94,14 +92,14 @@ async fn members_that_are_not_in_the_settings_detect_and_rebuild_an_old_copy() {
     let directory = log.site.directory(2);
     let backup = directory.with_extension("backup");
     log.stop(2).await;
-    copy(&directory, &backup);
+    copy_directory(&directory, &backup).unwrap();
     log.start(2, &[0, 1, 2]).await;
     log.check(&[2, 3, 4]).await;
     log.stop(2).await;
     log.append().await;
 
     log.site.empty(2);
-    copy(&backup, &directory);
+    copy_directory(&backup, &directory).unwrap();
     log.start(2, &[0, 1, 2]).await;
     log.shows(2, "set-aside").await;
     log.check(&[2, 3, 4]).await;
@@ -164,7 +162,7 @@ async fn a_listed_node_with_the_directory_of_another_log_changes_no_member() {
     other.stop(3).await;
 
     let mut log = Log::new(None).await;
-    copy(&other.site.directory(3), &log.site.directory(3));
+    copy_directory(&other.site.directory(3), &log.site.directory(3)).unwrap();
     drop(other);
     log.stop(0).await;
     log.start(0, &[0, 1, 2, 3]).await;
@@ -364,18 +362,6 @@ pub(crate) async fn finish(change: impl AsyncFn() -> Result<(), RequestError>) {
 pub(crate) fn refused(outcome: Result<(), RequestError>, text: &str) {
     let error = outcome.unwrap_err();
     assert!(matches!(&error, RequestError::Refused { reason } if reason.contains(text)), "{error}");
-}
-
-pub(crate) fn copy(from: &Path, to: &Path) {
-    if from.is_file() {
-        fs::copy(from, to).unwrap();
-        return;
-    }
-    fs::create_dir(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let name = entry.unwrap().file_name();
-        copy(&from.join(&name), &to.join(&name));
-    }
 }
 
 fn tune(options: &mut ReplicaConfig, founders: &[u64]) {

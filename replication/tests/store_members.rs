@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use quorate_core::{BytesMut, Wire as _};
-use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};
+use quorate_harness::{Site, copy_directory};
 use quorate_replication::Copies::{All, One, Quorum};
 use quorate_replication::hosted::{Host, HostConfig, RequestError, StartError, Store};
 use quorate_replication::leaderless::{Config, Failed, Layout, Placement, Refused, Scan};
@@ -18,7 +18,7 @@ use quorate_replication::{Bytes, NodeId};
 
 use self::bare::Bare;
 use crate::hosted::node_config;
-use crate::members::{copy, finish, refused};
+use crate::members::{finish, refused};
 
 #[tokio::test]
 async fn all_founders_are_replaced_under_load() {
@@ -134,7 +134,7 @@ async fn a_member_of_another_store_with_the_same_founders_stays_out() {
     other.add(1, &[0, 1]).await;
     other.stop(1).await;
     other.stop(0).await;
-    copy(&other.site.directory(1), &cluster.site.directory(1));
+    copy_directory(&other.site.directory(1), &cluster.site.directory(1)).unwrap();
     cluster.stop(0).await;
     cluster.start(0, &[0, 1]).await;
     cluster.start(1, &[0, 1]).await;
@@ -385,13 +385,15 @@ impl Cluster {
 
     async fn back_up(&mut self, id: u64, peers: &[u64]) {
         self.stop(id).await;
-        copy(&self.site.directory(id), &self.site.directory(id).with_extension("backup"));
+        copy_directory(&self.site.directory(id), &self.site.directory(id).with_extension("backup"))
+            .unwrap();
         self.start(id, peers).await;
     }
 
     fn restore(&self, id: u64) {
         self.site.empty(id);
-        copy(&self.site.directory(id).with_extension("backup"), &self.site.directory(id));
+        copy_directory(&self.site.directory(id).with_extension("backup"), &self.site.directory(id))
+            .unwrap();
     }
 
     /// Starts an old copy, which must not answer from its own data.

@@ -1,12 +1,10 @@
 //! Hosted stores, on sockets and files.
 
-use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};
+use quorate_harness::{Site, copy_directory};
 use quorate_replication::Copies::{All, One, Quorum};
 use quorate_replication::hosted::{Config, StartError, Store};
 use quorate_replication::leaderless::{Failed, Refused};
@@ -73,7 +71,7 @@ async fn a_restored_directory_is_refilled_and_sets_deleted_values_aside() {
     for key in ["k", "deleted"] {
         start_three(&site).await[0].put(key, "old", All).await.unwrap();
     }
-    copy(&config.data, &backup);
+    copy_directory(&config.data, &backup).unwrap();
     let mut stores = start_three(&site).await;
     stores[2].put("k", "new", All).await.unwrap();
     stores[2].delete("deleted", All).await.unwrap();
@@ -103,7 +101,7 @@ async fn two_restored_directories_keep_their_writes_as_siblings() {
     start_three(&site).await[0].put("k", "old", All).await.unwrap();
     for config in &mut configs {
         let backup = config.data.with_extension("backup");
-        copy(&config.data, &backup);
+        copy_directory(&config.data, &backup).unwrap();
         config.data = backup;
     }
     start_three(&site).await[0].put("k", "lost", All).await.unwrap();
@@ -153,11 +151,4 @@ async fn start(config: Config) -> Store {
         settings.tombstone_age = Duration::ZERO;
     });
     store.await.unwrap()
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
-    }
 }

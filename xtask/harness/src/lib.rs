@@ -3,6 +3,7 @@
 
 pub mod campaign;
 mod daemon;
+mod directories;
 mod mount;
 pub mod open_files;
 mod parent;
@@ -17,6 +18,7 @@ pub mod valkey;
 pub mod wait;
 pub mod wait_async;
 
+pub use directories::copy_directory;
 pub use mount::Mount;
 pub use parent::{end_with_parent, follow_parent};
 pub use ports::{Ports, free_port};
