@@ -55,6 +55,13 @@ pub trait Witness: Debug + Send + Sync {
 
     /// Returns the rollback that this run or an earlier one has found.
     fn rollback(&self) -> Option<Rollback>;
+
+    /// Notes that the peers have reached this old copy at the address of the member, so it is no
+    /// clone. The note lasts as long as the rollback.
+    fn note_own_address(&self);
+
+    /// Returns whether this run or an earlier one has called `note_own_address`.
+    fn has_own_address(&self) -> bool;
 }
 
 /// The statement of a node that its directory has durably reached a certain state.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -81,7 +81,21 @@ async fn a_rebuild_needs_a_peer_that_reaches_the_node_and_works_without_it() {
     assert!(!is_allowed_after_dials(&peer).await);
 
     peer.tcp.set_leader(Some(peer.id));
+    assert!(!copy.state.has_own_address());
     ends(copy.tcp.until_rebuild(&Tokio)).await;
+    assert!(copy.state.has_own_address());
+}
+
+#[tokio::test]
+async fn a_copy_that_peers_have_reached_before_is_rebuilt_by_a_start_that_none_can_dial() {
+    let peer = Node::new(1, 0).run();
+    peer.state.remember(NodeId(2), claim_at(2, 9));
+    peer.tcp.set_leader(Some(peer.id));
+
+    let mut copy = Node::new(2, 5);
+    copy.state.note_own_address();
+    copy.dial(&peer);
+    assert!(copy.ask_peers().await);
 }
 
 #[tokio::test]
@@ -173,6 +187,7 @@ struct State {
     /// Each of these shows a fork to the peer.
     first_claims: Mutex<Vec<Claim>>,
     rollback: Mutex<Option<Rollback>>,
+    has_own_address: AtomicBool,
     admissions: AtomicU64,
     failure: Mutex<String>,
 }
@@ -224,6 +239,14 @@ impl Witness for State {
 
     fn rollback(&self) -> Option<Rollback> {
         *self.rollback.lock()
+    }
+
+    fn note_own_address(&self) {
+        self.has_own_address.store(true, Ordering::SeqCst);
+    }
+
+    fn has_own_address(&self) -> bool {
+        self.has_own_address.load(Ordering::SeqCst)
     }
 }
 

@@ -13,7 +13,7 @@ mod sockets;
 use std::fs::{self, File};
 use std::process::Command;
 
-use quorate_harness::{find_program, wait};
+use quorate_harness::{copy_directory, find_program, wait};
 
 use crate::load::Load;
 use crate::site::{NODES, Site};
@@ -30,6 +30,38 @@ fn nothing_is_lost_behind_nginx() {
     if let Some(nginx) = find_program("nginx", "nginx", "REQUIRE_NGINX", &["/usr/sbin".into()]) {
         kill_and_restore(Site::new(Some(&nginx)));
     }
+}
+
+/// The shop opens its parts before it serves, so no peer can dial it while it starts.
+#[test]
+#[ignore = "campaign"]
+fn an_old_copy_is_rebuilt_on_the_port_of_the_server() {
+    let mut site = Site::new(None);
+    for id in NODES {
+        site.start(id, true);
+    }
+    assert_monitored(&site);
+
+    let poll = site.path("data/n3/poll");
+    site.kill(3);
+    copy_directory(&poll, &site.path("copy")).unwrap();
+    site.start(3, false);
+    assert_monitored(&site);
+
+    site.kill(3);
+    fs::remove_dir_all(&poll).unwrap();
+    fs::rename(site.path("copy"), &poll).unwrap();
+    site.start(3, false);
+    let has_stopped = || match http::get(site.address(3), "/livez") {
+        Err(answer) if answer.contains("start the node again") => Ok(()),
+        other => Err(format!("{other:?}")),
+    };
+    wait::until(60, has_stopped).unwrap();
+
+    site.kill(3);
+    site.start(3, false);
+    wait::until(60, || site.quorate("health")).unwrap();
+    assert!(poll.join("set-aside-1").exists());
 }
 
 fn kill_and_restore(mut site: Site) {

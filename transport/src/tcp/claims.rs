@@ -130,6 +130,13 @@ impl Tcp {
     /// Waits until the directory was rolled back, and the peers allow a rebuild.
     pub async fn until_rebuild(&self, runtime: &impl Runtime) {
         poll(runtime, WATCH_INTERVAL, || self.shared.is_rebuild_allowed(runtime.now())).await;
+
+        // The next start rebuilds. If the node shares the port of an application, no peer can dial
+        // it until that start has ended, so it needs this evidence.
+        let witness = self.shared.claims.lock().witness.clone();
+        if let Some(witness) = witness {
+            witness.note_own_address();
+        }
     }
 }
 
@@ -292,6 +299,7 @@ impl Shared {
 
         // Without a claim, this run is still starting, or cannot tell the runs apart.
         let own_claim = witness.claim();
+        let has_own_address = !handshake.is_dialed || witness.has_own_address();
         let mut claims = self.claims.lock();
         let has_other_run = match own_claim {
             Some(own) => recall.claims.iter().all(|claim| claim.run_id != own.run_id),
@@ -305,8 +313,8 @@ impl Shared {
         report.has_other_run = has_other_run;
         if !recall.works_without {
             report.vouches_until = None;
-        } else if !handshake.is_dialed {
-            // The peer has dialed the address of the member, and has reached this process.
+        } else if has_own_address {
+            // A peer has dialed the address of the member, and has reached this directory.
             report.vouches_until = Some(now + REPORT_LIFETIME);
         }
         verdict

@@ -11,7 +11,8 @@
 //! slot    "QRTRUN1\n" | claim at the start of the run | u32 0 | u32 crc
 //! notes   "QRTNOT1\n" | u32 length of the rest before the crc | u64 sequence | u64 directory
 //!         | u64 timeline | two u64 own positions
-//!         | u8 rollback: 0 none, 1 found, 2 found after taking part, 3 the same at a peer
+//!         | u8 rollback: 0 none, 1 found, 2 found after taking part, 3 the same at a peer,
+//!           4 found, and the peers have reached this directory at the address of the member
 //!         | u64 its peer | u64 greatest timeline of peers | u64 commit index | u64 commit term
 //!         | u64 last active run | u64 creation of the logs in ms since 1970, or 0
 //!         | u16 count | memory, .. | u8 count | first claim, .. | u32 crc
@@ -57,6 +58,8 @@ pub(super) struct Notes {
     /// How far the own logs were synced at the last save.
     pub(super) positions: Positions,
     pub(super) rollback: Option<Rollback>,
+    /// Whether the peers have reached this old copy at the address of the member.
+    pub(super) has_own_address: bool,
     /// The greatest timeline of this directory that a peer has recalled.
     pub(super) recalled_timeline: u64,
     /// An entry that the node knows to be committed, or 0.
@@ -211,6 +214,7 @@ impl Wire for Notes {
         }
         out.put_u8(match self.rollback.map(|rollback| rollback.kind) {
             None => 0,
+            Some(RollbackKind::OldCopy) if self.has_own_address => 4,
             Some(RollbackKind::OldCopy) => 1,
             Some(RollbackKind::Forked) => 2,
             Some(RollbackKind::PeerForked) => 3,
@@ -240,9 +244,10 @@ impl Wire for Notes {
         let directory = input.try_get_u64_le()?;
         let timeline = input.try_get_u64_le()?;
         let positions = [input.try_get_u64_le()?, input.try_get_u64_le()?];
-        let kind = match input.try_get_u8()? {
+        let rollback_code = input.try_get_u8()?;
+        let kind = match rollback_code {
             0 => None,
-            1 => Some(RollbackKind::OldCopy),
+            1 | 4 => Some(RollbackKind::OldCopy),
             3 => Some(RollbackKind::PeerForked),
             // An unknown kind must also wait for an operator.
             _ => Some(RollbackKind::Forked),
@@ -253,6 +258,7 @@ impl Wire for Notes {
             timeline,
             positions,
             rollback: kind.map(|kind| Rollback { peer, kind }),
+            has_own_address: rollback_code == 4,
             recalled_timeline: input.try_get_u64_le()?,
             commit_index: input.try_get_u64_le()?,
             commit_term: input.try_get_u64_le()?,
@@ -309,6 +315,7 @@ mod tests {
             timeline: 9,
             positions: [20, 21],
             rollback: Some(Rollback { peer: NodeId(10), kind: RollbackKind::Forked }),
+            has_own_address: false,
             recalled_timeline: 11,
             commit_index: 12,
             commit_term: 13,
@@ -338,10 +345,15 @@ mod tests {
     fn the_other_rollbacks_and_the_offsets_keep_their_numbers() {
         assert_eq!([SLOTS_BYTES, NOTES_BYTES, FILE_BYTES], [65_536, 20_480, 106_496]);
 
-        let kinds = [None, Some(RollbackKind::OldCopy), Some(RollbackKind::PeerForked)];
-        for (kind, stored) in kinds.into_iter().zip([0_u8, 1, 3]) {
+        let cases = [
+            (None, false, 0_u8),
+            (Some(RollbackKind::OldCopy), false, 1),
+            (Some(RollbackKind::PeerForked), false, 3),
+            (Some(RollbackKind::OldCopy), true, 4),
+        ];
+        for (kind, has_own_address, stored) in cases {
             let rollback = kind.map(|kind| Rollback { peer: NodeId(10), kind });
-            let notes = Notes { rollback, ..Notes::default() };
+            let notes = Notes { rollback, has_own_address, ..Notes::default() };
             let half = encode_notes(7, &notes);
             assert_eq!(half[52], stored);
             assert_eq!(decode_notes(&half), Some((7, notes)));

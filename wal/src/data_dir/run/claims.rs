@@ -151,6 +151,17 @@ impl<D: Disk> Witness for Run<D> {
     fn rollback(&self) -> Option<Rollback> {
         self.state.lock().notes.rollback
     }
+
+    fn note_own_address(&self) {
+        let mut state = self.state.lock();
+        let kind = state.notes.rollback.map(|rollback| rollback.kind);
+        state.notes.has_own_address = kind == Some(RollbackKind::OldCopy);
+        self.mark_dirty(&mut state);
+    }
+
+    fn has_own_address(&self) -> bool {
+        self.state.lock().notes.has_own_address
+    }
 }
 
 impl Notes {
