@@ -14,7 +14,7 @@
 //! | [`HedgeLayer`] | the second call has all guards and retries too |
 //! | [`RetryLayer`] | each attempt passes all layers below |
 //! | [`ObserveLayer`] | reports the rejections of the layers below, for each attempt |
-//! | [`RateLayer`] or [`SharedRateLayer`] | each attempt is a request to the callee |
+//! | [`RateLayer`] | each attempt is a request to the callee |
 //! | [`BulkheadLayer`] or [`AdaptiveLayer`] | a call holds no slot while it waits for a retry |
 //! | [`BreakerLayer`] | counts only calls that are really made |
 //! | [`TimeoutLayer`], for each attempt | the breaker counts slow calls as failed |
@@ -33,9 +33,9 @@
 //! not, because an error there means that the service is broken. It is pending only while the inner
 //! service is.
 //!
-//! Futures have named types and are not boxed. The exceptions are [`SharedRateLayer`] and sleeps,
-//! because the futures of a [`Timer`] have no names, and borrow it. A call that ends before it has
-//! to wait allocates no sleep.
+//! Futures have named types and are not boxed. The exceptions are sleeps, because the futures of a
+//! [`Timer`] have no names, and borrow it. A call that ends before it has to wait allocates no
+//! sleep.
 //!
 //! [`Error`]: crate::Error
 //! [`Error::boxed`]: crate::Error::boxed
@@ -105,7 +105,6 @@ mod observe;
 mod rate;
 mod retry;
 mod route;
-mod shared_rate;
 mod timeout;
 
 pub use tower_layer::Layer;
@@ -123,5 +122,4 @@ pub use self::observe::ObserveLayer;
 pub use self::rate::RateLayer;
 pub use self::retry::{RetryFuture, RetryLayer, RetryService};
 pub use self::route::{RouteLayer, RouteService};
-pub use self::shared_rate::{SharedRateLayer, SharedRateService};
 pub use self::timeout::{TimeoutFuture, TimeoutLayer, TimeoutService};

@@ -65,7 +65,8 @@ proptest! {
         let config = retry::Config { delays, per_try: limit, is_idempotent, ..Default::default() };
         read_back(config, Policy::new(config).is_ok());
         round_trip(Policy::new(config).ok());
-        round_trip(Backoff::with_delays(delays).ok());
+        let backoff = serde_json::to_string(&Backoff::new(delays, 7).ok())?;
+        round_trip(from_str::<Option<Backoff>>(&backoff)?);
 
         let config = breaker::Config {
             window: Window::Time { buckets: 9.try_into()?, width: one },

@@ -85,17 +85,16 @@ fn errors_decide_whether_and_how_long_to_wait() {
     let mut pauses = Vec::new();
     let started = SystemTimer.now();
 
-    let call = Backoff::with_delays(delays)
+    let call = Backoff::new(delays, 7)
         .unwrap()
         .when(|error: &&str| *error != "denied")
-        .delay_from(|error| (*error == "throttled").then_some(20 * MILLI))
         .notify(|error, pause| pauses.push((*error, pause)))
         .max_attempts(9)
         .retry(|| ready(Err::<(), _>(errors.next().unwrap())));
 
     assert_eq!(block_on(call), Err("denied"));
-    assert_eq!(pauses, [("reset", MILLI), ("throttled", 22 * MILLI)]);
-    assert!(SystemTimer.now() - started >= 23 * MILLI);
+    assert_eq!(pauses, [("reset", MILLI), ("throttled", 2 * MILLI)]);
+    assert!(SystemTimer.now() - started >= 3 * MILLI);
 }
 
 #[test]
@@ -113,7 +112,7 @@ fn calls_of_one_backoff_have_their_own_jitter() {
 #[test]
 fn the_longest_delays_do_not_overflow() {
     let backoff = Backoff::exponential(Duration::MAX, Duration::MAX);
-    let call = backoff.delay_from(|_| Some(Duration::MAX)).retry(|| ready(Err::<(), _>(())));
+    let call = backoff.retry(|| ready(Err::<(), _>(())));
     assert!(call.now_or_never().is_none());
 }
 

@@ -185,11 +185,8 @@ impl Backoff {
     }
 
     /// Makes a sequence with any settings, and a random seed.
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`] if a setting is out of range.
-    pub fn with_delays(delays: Delays) -> Result<Self, ConfigError> {
+    #[cfg(feature = "serde")]
+    pub(super) fn with_delays(delays: Delays) -> Result<Self, ConfigError> {
         delays.checked().map(Self::without_seed)
     }
 

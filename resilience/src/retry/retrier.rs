@@ -26,24 +26,22 @@ use crate::system_timer::{sleep, sleep_blocking};
 /// # Ok::<(), Error>(())
 /// ```
 #[must_use = "call `retry` or `retry_blocking`"]
-pub struct Retrier<E, W = When<E>, N = Notify<E>, D = DelayFrom<E>> {
+pub struct Retrier<E, W = When<E>, N = Notify<E>> {
     backoff: Backoff,
     when: W,
     notify: N,
-    delay_from: D,
     errors: PhantomData<fn(&E)>,
 }
 
 type When<E> = fn(&E) -> bool;
 type Notify<E> = fn(&E, Duration);
-type DelayFrom<E> = fn(&E) -> Option<Duration>;
 
 impl Backoff {
     /// Awaits `call`, and repeats it after each error until no attempts are left.
     ///
     /// The call must be safe to run twice. Otherwise, select the errors with [`when`](Self::when).
     /// The pauses work on any runtime. A first attempt that succeeds reads no clock, and allocates
-    /// nothing. [`retry`](super::retry) adds deadlines and a budget.
+    /// nothing. [`retry`](super::retry) adds deadlines, a budget, and delays that errors ask for.
     ///
     /// # Errors
     ///
@@ -109,43 +107,25 @@ impl Backoff {
         self.retrier().notify(notify)
     }
 
-    /// Lets errors ask for a delay: see [`Retrier::delay_from`].
-    pub fn delay_from<E, F>(&self, delay_from: F) -> Retrier<E, When<E>, Notify<E>, F>
-    where
-        F: FnMut(&E) -> Option<Duration>,
-    {
-        self.retrier().delay_from(delay_from)
-    }
-
     #[inline]
     fn retrier<E>(&self) -> Retrier<E> {
-        Retrier::new(self.clone(), |_| true, |_, _| {}, |_| None)
+        Retrier::new(self.clone(), |_| true, |_, _| {})
     }
 }
 
-impl<E, W, N, D> Retrier<E, W, N, D> {
-    const fn new(backoff: Backoff, when: W, notify: N, delay_from: D) -> Self {
-        Self { backoff, when, notify, delay_from, errors: PhantomData }
+impl<E, W, N> Retrier<E, W, N> {
+    const fn new(backoff: Backoff, when: W, notify: N) -> Self {
+        Self { backoff, when, notify, errors: PhantomData }
     }
 
     /// Retries only the errors for which `when` returns `true`. Others are returned at once.
-    pub fn when<F: FnMut(&E) -> bool>(self, when: F) -> Retrier<E, F, N, D> {
-        Retrier::new(self.backoff, when, self.notify, self.delay_from)
+    pub fn when<F: FnMut(&E) -> bool>(self, when: F) -> Retrier<E, F, N> {
+        Retrier::new(self.backoff, when, self.notify)
     }
 
     /// Calls `notify` before each pause, with the error and the length of the pause.
-    pub fn notify<F: FnMut(&E, Duration)>(self, notify: F) -> Retrier<E, W, F, D> {
-        Retrier::new(self.backoff, self.when, notify, self.delay_from)
-    }
-
-    /// Adds the delay that an error asks for, such as `Retry-After`, to the next pause. This delay
-    /// has no cap: use [`when`](Self::when) to give up if it is too long.
-    #[doc(alias = "adjust", alias = "retry_after")]
-    pub fn delay_from<F>(self, delay_from: F) -> Retrier<E, W, N, F>
-    where
-        F: FnMut(&E) -> Option<Duration>,
-    {
-        Retrier::new(self.backoff, self.when, self.notify, delay_from)
+    pub fn notify<F: FnMut(&E, Duration)>(self, notify: F) -> Retrier<E, W, F> {
+        Retrier::new(self.backoff, self.when, notify)
     }
 
     /// Limits the attempts: see [`Backoff::max_attempts`].
@@ -154,11 +134,10 @@ impl<E, W, N, D> Retrier<E, W, N, D> {
     }
 }
 
-impl<E, W, N, D> Retrier<E, W, N, D>
+impl<E, W, N> Retrier<E, W, N>
 where
     W: FnMut(&E) -> bool,
     N: FnMut(&E, Duration),
-    D: FnMut(&E) -> Option<Duration>,
 {
     /// Repeats an async call: see [`Backoff::retry`].
     ///
@@ -234,9 +213,8 @@ where
         }
 
         let tries = tries.get_or_insert_with(|| Retry::with_backoff(&self.backoff, None));
-        let requested = (self.delay_from)(&error);
         // Without a deadline and a budget, the pause does not depend on the time.
-        let Some(pause) = tries.pause_after(Instant::default(), requested, None) else {
+        let Some(pause) = tries.pause_after(Instant::default(), None, None) else {
             return Err(error);
         };
 
@@ -245,14 +223,14 @@ where
     }
 }
 
-impl<E, W: Clone, N: Clone, D: Clone> Clone for Retrier<E, W, N, D> {
+impl<E, W: Clone, N: Clone> Clone for Retrier<E, W, N> {
     fn clone(&self) -> Self {
-        let Self { backoff, when, notify, delay_from, .. } = self;
-        Self::new(backoff.clone(), when.clone(), notify.clone(), delay_from.clone())
+        let Self { backoff, when, notify, .. } = self;
+        Self::new(backoff.clone(), when.clone(), notify.clone())
     }
 }
 
-impl<E, W, N, D> fmt::Debug for Retrier<E, W, N, D> {
+impl<E, W, N> fmt::Debug for Retrier<E, W, N> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Retrier").field("backoff", &self.backoff).finish_non_exhaustive()
     }

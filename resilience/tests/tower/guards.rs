@@ -8,14 +8,12 @@ use futures::FutureExt as _;
 use quorate_resilience::adaptive::{AdaptiveLimiter, Aimd};
 use quorate_resilience::breaker::{Config, Mode, State, Window};
 use quorate_resilience::quorate_core::Timer as _;
-use quorate_resilience::rate::shared::MemoryStore;
 use quorate_resilience::tower::{
     AdaptiveLayer, BreakerLayer, BulkheadLayer, CallService, GuardService, Judge, Layer,
-    ObserveLayer, RateLayer, Service as _, SharedRateLayer, TimeoutLayer,
+    ObserveLayer, RateLayer, Service as _, TimeoutLayer,
 };
 use quorate_resilience::{
     Bulkhead, CircuitBreaker, Error, Gcra, Instant, Observer, Quota, Reason, Rejected,
-    SharedLimiter,
 };
 use quorate_sim::{VirtualTime, VirtualTimer};
 
@@ -91,20 +89,6 @@ where
     assert!(is_free(), "the call has ended, although its future still exists");
     assert_eq!(time.run(ask(&mut service, 4)), Ok(3));
     assert_eq!(seen.called_in_all(), 4);
-}
-
-#[test]
-fn a_shared_limit_calls_the_ready_service_within_the_quota_of_each_key() {
-    let time = VirtualTime::new();
-    let limiter = SharedLimiter::new(MemoryStore::with_timer(time.timer()), Quota::per_minute(1));
-    let (inner, seen) = probe(&time, &[(10, Ok(0)), (10, Ok(1))]);
-    let mut service = SharedRateLayer::new(limiter, u32::to_string).layer(inner);
-
-    assert_eq!(time.run(ask(&mut service, 7)), Ok(0));
-    let refused = time.run(ask(&mut service, 7));
-    assert!(matches!(refused, Err(Error::Rejected(it)) if it.reason == Reason::RateLimited));
-    assert_eq!(time.run(ask(&mut service, 8)), Ok(1));
-    assert_eq!(seen.called_in_all(), 2);
 }
 
 #[test]

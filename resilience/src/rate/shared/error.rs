@@ -48,7 +48,10 @@ pub enum StoreError {
         reason: String,
     },
     /// The store was silent. Cells may have been taken.
-    #[error("the store of the rate limit has not answered within {timeout:?}")]
+    #[error(
+        "the store of the rate limit has not answered within {timeout:?}: check it and its \
+         connections, or on a slow link raise `timeout`"
+    )]
     TimedOut {
         /// The value of [`Config::timeout`](super::Config::timeout).
         timeout: Duration,
