@@ -209,7 +209,9 @@ impl Database {
         match tokio::time::timeout(limit, transaction).await {
             Ok(result) => result.map_err(|error| self.explain(error)),
             Err(_) => {
-                let text = format!("no answer within {limit:?}: on a slow link, raise `lease`");
+                let text = format!(
+                    "no answer within {limit:?}: check the server, or on a slow link raise `lease`"
+                );
                 Err(Error::Database(io::Error::new(io::ErrorKind::TimedOut, text).into()))
             }
         }

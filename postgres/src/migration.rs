@@ -129,6 +129,10 @@ impl Catalog {
         if !missing.is_empty() && !config.migrates {
             return Err(Error::NoSchema { schema: self.schema.clone() });
         }
+        if found == 0 {
+            // Except at the first start, the URL or `schema` is wrong.
+            event!(warn, "started without data", database = self.database, schema = self.schema);
+        }
         for file in missing {
             self.apply(tx, file, has_version.is_some()).await?;
         }
@@ -144,14 +148,25 @@ impl Catalog {
             }
             self.addition_count += 1;
         }
-        Ok(self.seed(tx).await?)
-    }
 
-    /// Inserts the single rows of `numbering` and `lineage`, which a schema-only dump lacks.
-    async fn seed(&self, tx: &mut PgConnection) -> sqlx::Result<()> {
         let is_read_only: bool = sqlx::query_scalar(IS_READ_ONLY).fetch_one(&mut *tx).await?;
         if !is_read_only {
-            sqlx::query(self.sql(SEED)).execute(tx).await?;
+            // A dump of only the schema lacks the single rows of `numbering` and `lineage`.
+            sqlx::query(self.sql(SEED)).execute(&mut *tx).await?;
+            self.park_restored_sagas(tx).await?;
+        }
+        Ok(())
+    }
+
+    /// Parks all open sagas, once after each restore from a dump. They may have ended since then.
+    async fn park_restored_sagas(&self, tx: &mut PgConnection) -> sqlx::Result<()> {
+        // The table `lineage` comes with the first addition.
+        if self.addition_count == 0 {
+            return Ok(());
+        }
+        let parked = sqlx::query(self.sql(PARK_RESTORED)).execute(tx).await?.rows_affected();
+        if parked > 0 {
+            event!(warn, "sagas parked after a restore", count = parked);
         }
         Ok(())
     }
@@ -279,3 +294,15 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 const UNDEFINED_TABLE: &str = "42P01";
 const DUPLICATE_STATEMENT: &str = "42P05";
 const DUPLICATE_TABLE: &str = "42P07";
+
+/// `outbox/lineage.rs` explains the detection. The server `restored` passes it on to the relays.
+const PARK_RESTORED: &str = "
+    with restored as (
+        update {schema}.lineage set server = 'restored', written_by = default
+        where xmin::text::bigint <> written_by % 4294967296 returning true
+    )
+    update {schema}.saga_queue
+    set owner = null, run_at = null, token = token + 1, is_parked = true,
+        last_error = 'the database was restored: compare the saga with its services, and then '
+            || 'retry, cancel or abandon it'
+    where exists (select from restored)";

@@ -51,8 +51,11 @@ async fn positions_jump_after_each_restore_of_a_dump() {
     deliver(&lab, 5).await;
     let dump = lab.server.dump(&lab.name, &["--clean"]);
     let mut lost = deliver(&lab, 20).await;
-    for _ in 0..2 {
+    for is_seen_by_a_start in [false, true] {
         lab.server.restore(&lab.name, &dump);
+        if is_seen_by_a_start {
+            lab.replica(|_| {}).await;
+        }
         let new = deliver(&lab, 30).await;
         assert_follows(&new, &lost);
         lost = new;

@@ -49,6 +49,33 @@ impl Stage {
 }
 
 #[tokio::test]
+async fn a_restored_saga_is_parked_once_and_keeps_its_signal() {
+    let Some(stage) = Stage::new().await else { return };
+    let sagas = stage.start(functions(&Services::default(), trip)).await;
+    sagas.submit("trip", "1", FOREVER).await.unwrap();
+    stage.lab.until("select state, step from quorate.open_sagas", "waiting|signal ok").await;
+    soon(sagas.stop()).await;
+    let dump = stage.lab.server.dump(&stage.lab.name, &["--clean"]);
+    stage.lab.server.restore(&stage.lab.name, &dump);
+
+    let restored = Stage { database: stage.lab.replica(|_| {}).await, ..stage };
+    let sagas = restored.start(functions(&Services::default(), trip)).await;
+    let saga = sagas.saga("trip", "1");
+    saga.signal("ok", 2).await.unwrap();
+    let stays = "select is_parked and run_at is null from quorate.saga_queue";
+    assert_eq!(restored.lab.show(stays).await, "t");
+    assert!(matches!(result(&saga).await, Err(Error::Parked { .. })));
+
+    sagas.submit("trip", "2", FOREVER).await.unwrap();
+    restored.lab.replica(|_| {}).await;
+    let parked = "select key from quorate.open_sagas where state = 'parked'";
+    assert_eq!(restored.lab.show(parked).await, "1");
+
+    saga.resume(Resolution::Retry).await.unwrap();
+    assert_eq!(result(&saga).await.unwrap(), 2);
+}
+
+#[tokio::test]
 async fn a_start_and_a_signal_commit_with_the_transaction_of_their_caller() {
     let Some(stage) = Stage::new().await else { return };
     let sagas = stage.start(functions(&Services::default(), trip)).await;

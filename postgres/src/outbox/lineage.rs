@@ -90,10 +90,11 @@ const SERVER: &str = "
         (select oid from pg_database where datname = current_database()))
     from pg_control_system()";
 
-/// `written_by` is a 64-bit transaction id, and `xmin` has only its low 32 bits.
+/// `written_by` is a 64-bit transaction id, and `xmin` has only its low 32 bits. A starting
+/// replica that has found a restore leaves the server `restored`.
 const COMPARE: &str = "
     select xmin::text::bigint <> written_by % 4294967296 as is_restored,
-        (server <> $1) is true as has_moved,
+        (server <> $1 or server = 'restored') is true as has_moved,
         server is null and $1 is not null as lacks_server
     from {schema}.lineage";
 

@@ -165,7 +165,13 @@ impl Command {
         tx.query(FENCE).bind(id.0.to_string()).execute(tx.connection()).await?;
         let lease = if is_leased { Lease::Keep } else { Lease::Release };
         batch.push(now, &Update { id, saga: &saga, stored_changes, lease });
-        batch.write(tx).await.map(Ok)
+        batch.write(tx).await?;
+
+        // Signals may have arrived while only the row was parked, as after a restore.
+        if !is_leased && !saga.is_parked() && saga.next_attempt().is_none() {
+            queue::release(tx, &[id]).await?;
+        }
+        Ok(Ok(()))
     }
 }
 

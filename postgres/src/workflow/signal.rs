@@ -142,11 +142,14 @@ const EARLIER_SIGNAL: &str = "
     select value from {schema}.saga_signals where saga = $1::numeric and name = $2 and key = $3";
 
 /// Stores the signal, and makes the saga due if it has no owner. Otherwise `run_at` is the lease
-/// expiry and must not change. The owner notices the new `signal_count` at its next write.
+/// expiry and must not change. The owner notices the new `signal_count` at its next write. A saga
+/// that only an operator can continue stays as it is.
 const INSERT: &str = "
     with woken as (
         update {schema}.saga_queue set signal_count = signal_count + 1, bytes = bytes + $5,
-            run_at = least(run_at, case when owner is null then statement_timestamp() end)
+            run_at = case
+                when owner is not null or (is_parked and run_at is null) then run_at
+                else least(run_at, statement_timestamp()) end
         where id = $1::numeric returning id, signal_count
     )
     insert into {schema}.saga_signals (saga, number, name, key, value)
