@@ -61,7 +61,8 @@ pub(crate) enum Command {
         /// Its number, such as 3 or n3
         #[arg(value_parser = node_id)]
         node: NodeId,
-        /// Remove it even if the running voters that remain are not a majority
+        /// Remove it even if the running voters that remain are not a majority, or if it has the
+        /// only copy of sagas or CRDT writes
         #[arg(long)]
         force: bool,
         #[command(flatten)]

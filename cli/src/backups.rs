@@ -106,7 +106,7 @@ pub(crate) async fn restore_from(
 ) -> Outcome {
     let source = match recognize(source)? {
         Source::OfNode(source) => source,
-        Source::OfHosts(source) => return hosts::restore(node, source, seekable),
+        Source::OfHosts(source) => return hosts::restore(node, source, seekable, is_forced).await,
     };
 
     let config = &node.config()?;

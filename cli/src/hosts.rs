@@ -3,10 +3,11 @@
 mod backups;
 mod status;
 
+use std::slice;
 use std::time::Duration;
 
 use futures::future::select_ok;
-use quorate::{Client, ClientConfig, ClientError, Host, NodeId, TlsConfig};
+use quorate::{Client, ClientConfig, ClientError, Host, HostConfig, NodeId, TlsConfig};
 use quorate_host::internal::{AdminClient, MemberChange, Security, Selection};
 use serde_json::json;
 
@@ -73,17 +74,10 @@ pub(crate) async fn recover(
     is_forced: bool,
 ) -> Outcome {
     let config = node.host_config()?;
-    let mut others = config.peers.clone();
-    others.remove(&config.node);
 
     // A survivor replaces the cluster of the others, even one that works.
     if survivor == Some(config.node) && !is_forced {
-        let security = security_of(config.tls.as_ref())?;
-        for (peer, address) in others {
-            if AdminClient::connect(&[address], &security, None, PROBE_WITHIN).await.is_ok() {
-                return Err(format!("{peer} still answers. {STOP_FIRST}").into());
-            }
-        }
+        check_others_stopped(&config).await?;
     }
 
     let id = config.node;
@@ -93,6 +87,29 @@ pub(crate) async fn recover(
         text += ". Run this for each host, start them, and `add` the empty ones";
     }
     Ok(Report::good(text, json!({ "node": id })))
+}
+
+/// Returns the settings for a command that needs one Raft group: a cluster of nodes, or one part.
+pub(crate) async fn one_raft_group(cluster: &Cluster) -> Outcome<ClientConfig> {
+    let config = cluster.single_config()?;
+    if config.part.is_some() {
+        return Ok(config);
+    }
+    match Target::find(cluster).await? {
+        Target::Nodes(config) => Ok(*config),
+        Target::Hosts(hosts) => hosts.raft_part(config).await,
+    }
+}
+
+async fn check_others_stopped(config: &HostConfig) -> Outcome<()> {
+    let security = security_of(config.tls.as_ref())?;
+    for (peer, address) in config.peers.iter().filter(|(peer, _)| **peer != config.node) {
+        let addresses = slice::from_ref(address);
+        if AdminClient::connect(addresses, &security, None, PROBE_WITHIN).await.is_ok() {
+            return Err(format!("{peer} still answers. {STOP_FIRST}").into());
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether the first address that answers belongs to a host.

@@ -50,14 +50,14 @@ async fn run(command: Command) -> Outcome {
             Target::Hosts(hosts) => hosts.add(node, address).await,
         },
         Command::AddReader { node, address, cluster } => {
-            members::add_reader(&cluster.single_config()?, node, &address).await
+            members::add_reader(&hosts::one_raft_group(&cluster).await?, node, &address).await
         }
         Command::Remove { node, force, cluster } => match Target::find(&cluster).await? {
             Target::Nodes(config) => members::remove(&config, node, force).await,
             Target::Hosts(hosts) => hosts.remove(node, force).await,
         },
         Command::Transfer { node, cluster } => {
-            members::transfer(&cluster.single_config()?, node).await
+            members::transfer(&hosts::one_raft_group(&cluster).await?, node).await
         }
         Command::Backup { file, force, cluster } => {
             if let Some(url) = bucket::url_of(&file) {

@@ -32,7 +32,7 @@ async fn the_output_keeps_its_names() {
     assert_eq!(names(&run("verify missing").await), ["error"]);
 }
 
-fn names(object: &Value) -> Vec<&str> {
+pub(crate) fn names(object: &Value) -> Vec<&str> {
     let mut names = Vec::from_iter(object.as_object().unwrap().keys().map(String::as_str));
     names.sort_unstable();
     names

@@ -147,6 +147,7 @@ async fn a_backup_under_load_restores_all_parts_with_constant_money() {
         site.succeed("backup some.bak --part bank --force").await.contains("lacks `bank` at n3")
     );
     site.fail("backup some.bak --part bnak", "is not among [bank, log,").await;
+    site.fail("restore all.bak --config n3.toml", "n1 still answers").await;
     join_all(services.iter().map(|it| it.host.stop())).await;
 
     site.fail("restore all.bak --config n1.toml", "has data of `bank`").await;
@@ -192,6 +193,7 @@ async fn a_host_is_added_to_all_parts_that_can_grow_and_removed_again() {
     assert_eq!(fourth.set.read(OrSet::len).await, Ok(1));
     until(async || services[2].bank.transact([(NodeId(4), 0)]).await.is_ok()).await;
     site.succeed("transfer 2 --part words").await;
+    site.succeed("transfer 1").await;
 
     for _ in 0..2 {
         assert_eq!(site.succeed("remove 4").await.matches("n4 is not a member").count(), 2);
@@ -199,9 +201,24 @@ async fn a_host_is_added_to_all_parts_that_can_grow_and_removed_again() {
     fourth.host.stop().await;
     let status = site.until("status --json", |ran| ran.code == Some(0)).await.json();
     assert_eq!(status["hosts"].as_array().unwrap().len(), 3);
+    assert_released_names(&status);
+}
+
+/// Scripts rely on the names in the status of hosts, so names may only be added.
+fn assert_released_names(status: &serde_json::Value) {
+    let names = |object| crate::conformance::names(object).join(" ");
+    assert_eq!(names(status), "cluster hosts problems");
+    assert_eq!(names(&status["hosts"][0]), "node status");
+
+    let host = &status["hosts"][0]["status"];
+    let of_host = "address hosts identity node parts refused unopened unreachable warnings";
+    let of_part = "is_live is_ready kind members name reason summary unreachable warnings";
+    assert_eq!(names(host), of_host);
+    assert_eq!(names(&host["parts"][0]), of_part);
 }
 
 #[tokio::test]
+#[ignore = "campaign"]
 async fn all_parts_are_recovered_from_one_survivor() {
     let site = prepare().await;
     let services = start_all(&site, true).await;

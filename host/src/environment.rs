@@ -374,6 +374,15 @@ impl Environment {
         self.part.as_ref().is_some_and(|part| part.recovery().is_some())
     }
 
+    /// See `Part::finish_recovery`.
+    #[doc(hidden)]
+    pub async fn finish_recovery(&self) {
+        if let Some(part) = &self.part {
+            // After a failure, the next start recovers again, which is the safe mistake.
+            _ = part.finish_recovery().await;
+        }
+    }
+
     pub(crate) fn has_warning(&self, topic: &str) -> bool {
         self.warnings.lock().contains_key(topic)
     }

@@ -29,7 +29,7 @@ mod context;
 mod custom;
 mod dial;
 #[cfg(fuzzing)]
-pub mod fuzzing;
+pub(crate) mod fuzzing;
 mod main_part;
 mod members;
 mod metrics;
@@ -153,8 +153,8 @@ struct Shared {
 /// The parts of a host, by how far they have started.
 #[derive(Default)]
 struct Registry {
-    /// The parts that had a directory when the host started, and still have it.
-    stored: BTreeSet<String>,
+    /// The parts that had a directory when the host started, and still have it, with their kinds.
+    stored: BTreeMap<String, String>,
     /// The parts whose start has not returned yet.
     opening: BTreeSet<String>,
     /// The started parts. A part stays here after it has stopped, so that the status can report it.
@@ -208,8 +208,9 @@ impl Host {
 
         let [first, second, third] = [1, 2, 3].map(|node: u64| {
             let data = directory.as_ref().join(node.to_string());
+            let bootstrap = !data.join(catalog::FILE).exists();
             let config = HostConfig::new(NodeId(node), data, peers.clone());
-            Self::start(HostConfig { bootstrap: true, ..config })
+            Self::start(HostConfig { bootstrap, ..config })
         });
         Ok(try_join3(first, second, third).await?.into())
     }
@@ -248,6 +249,15 @@ impl Host {
     }
 }
 
+impl Registry {
+    /// Returns the stored parts that the program has not begun to open, with their kinds.
+    fn unused(&self) -> BTreeMap<String, String> {
+        let mut unused = self.stored.clone();
+        unused.retain(|name, _| !self.opening.contains(name) && !self.attached.contains_key(name));
+        unused
+    }
+}
+
 impl Shared {
     /// Returns the part `name`. Fails if it is not open, has stopped, or is held.
     fn running_part(&self, name: &str) -> Result<Attached, String> {
@@ -266,7 +276,7 @@ impl Shared {
     fn unopened_parts(&self) -> BTreeSet<String> {
         let Registry { stored, opening, attached, .. } = &*self.registry.lock();
         let is_unopened = |name: &&String| !attached.contains_key(*name);
-        stored.iter().filter(is_unopened).chain(opening).cloned().collect()
+        stored.keys().filter(is_unopened).chain(opening).cloned().collect()
     }
 
     /// Tells all parts that the hosts or their addresses have changed.

@@ -204,7 +204,8 @@ fn an_old_copy_of_a_host_asks_its_peers_before_a_sole_member_bootstraps() {
     let mut settings = config(1);
     settings.parts.entry("added".into()).or_default().members = Some([NodeId(1)].into());
     world.crash(1);
-    let _added = world.open(&world.start(settings.clone()), "added").unwrap();
+    let (first, _notes) = world.start_notes(settings.clone());
+    let _added = world.open(&first, "added").unwrap();
     world.pass(10);
 
     world.lose(1, &["added"]);
@@ -259,7 +260,7 @@ fn hosts_with_disjoint_members_for_a_part_do_not_bootstrap_it_twice() {
         let mut settings = config(id);
         let members = members.iter().copied().map(NodeId).collect();
         settings.parts.entry("added".into()).or_default().members = Some(members);
-        world.start(settings)
+        world.start_notes(settings).0
     };
 
     let first = start(1, &[1]);
@@ -271,4 +272,36 @@ fn hosts_with_disjoint_members_for_a_part_do_not_bootstrap_it_twice() {
     assert!(refusal().contains("of n2 name n2, n3 as its `members`"), "{}", refusal());
     let added = world.open(&others[0], "added").unwrap();
     assert_held(&world, &others[0], ("added", &added), "of n1 name n1 as its `members`");
+}
+
+#[test]
+fn a_renamed_part_is_held_until_the_former_one_is_opened_or_retired() {
+    let world = World::new(30);
+    let _former = world.bootstrap();
+    let hosts = [1, 2, 3].map(|id| {
+        world.crash(id);
+        let host = world.start(config(id));
+        let renamed = world.open(&host, "memos").unwrap();
+        (host, renamed)
+    });
+    world.pass(20);
+    let reason = world.part(&hosts[0].0, "memos").reason.unwrap();
+    assert!(reason.contains("has not opened `notes`"), "{reason}");
+
+    let _notes = hosts.each_ref().map(|(host, _)| world.open(host, "notes").unwrap());
+    world.pass(20);
+    assert!(world.part(&hosts[0].0, "memos").is_ready);
+}
+
+#[test]
+fn bootstrap_draws_a_warning_from_the_second_start_on() {
+    let world = World::new(31);
+    let _peers = [2, 3].map(|id| world.start(first_config(id)));
+    for is_reported in [false, true] {
+        let host = world.start(first_config(1));
+        world.pass(12);
+        let status = world.time.run(host.status()).to_string();
+        assert_eq!(status.contains("is for the first start"), is_reported, "{status}");
+        world.crash(1);
+    }
 }

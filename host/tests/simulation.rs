@@ -23,6 +23,7 @@ fn hosts_keep_all_acknowledged_writes() {
 }
 
 #[test]
+#[ignore = "campaign"]
 fn hosts_with_a_main_part_keep_all_acknowledged_writes() {
     check("hosts_with_a_main_part_keep_all_acknowledged_writes", Some("list"));
 }

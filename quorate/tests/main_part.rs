@@ -163,6 +163,8 @@ async fn a_restored_part_does_not_add_a_removed_member_again() {
     for id in [1, 3] {
         Host::builder(config(id)).restore(Cursor::new(&backup), &[]).unwrap();
     }
+    assert_eq!(std::fs::read(site.path(1).join("REGROW")).unwrap(), b"1,2,3");
+
     let (first_host, _first) = start(&site, config(1)).await;
     let (third_host, third) = start(&site, config(3)).await;
     until_voter(&third).await;

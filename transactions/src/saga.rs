@@ -195,6 +195,8 @@ pub struct Executor {
     by_age: VecDeque<SagaId>,
     /// The serial number of the newest saga. Unlike a `SagaId`, a serial number is never reused.
     last_number: u64,
+    /// Whether new sagas are refused, because the host of this executor is being removed.
+    is_leaving: bool,
     /// The total size of the inputs and outputs in memory, which `Config::max_bytes` limits.
     bytes: usize,
     /// The total length of the histories in memory, used to decide when to compact the log.
@@ -307,10 +309,10 @@ impl Executor {
 
         let graph = self.newest_graphs.get(name);
         let graph = graph.ok_or_else(|| StartError::NoDefinition(name.to_owned()))?;
-        if self.open.len() >= self.config.max_open
-            || self.open.len() + self.known.len() >= self.config.max_known
-            || self.bytes + input.len() > self.config.max_bytes
-        {
+        if self.is_leaving {
+            return Err(StartError::NotReady { reason: LEAVING.to_owned() });
+        }
+        if self.is_full(input.len()) {
             return Err(StartError::Full);
         }
 
@@ -370,6 +372,13 @@ impl Executor {
             return Some(Outcome::Parked);
         }
         None
+    }
+
+    /// Returns whether a limit refuses a new saga whose input has `input_bytes`.
+    fn is_full(&self, input_bytes: usize) -> bool {
+        self.open.len() >= self.config.max_open
+            || self.open.len() + self.known.len() >= self.config.max_known
+            || self.bytes + input_bytes > self.config.max_bytes
     }
 
     /// Emits [`Event::Recorded`] once all writes so far are durable.
@@ -596,3 +605,5 @@ impl Protocol for Executor {
 
 /// The uptime is logged at most this many times per retention period.
 const UPTIME_RECORDS: u32 = 64;
+
+const LEAVING: &str = "this host is being removed: finish that, or add it again";

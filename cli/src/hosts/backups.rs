@@ -13,7 +13,7 @@ use quorate_host::internal::{Place, verify_backup};
 use quorate_host::quorate_core::Disk as _;
 use serde_json::json;
 
-use super::{Hosts, names};
+use super::{Hosts, check_others_stopped, names};
 use crate::arguments::StoppedNode;
 use crate::backups::{date_of, interrupted, is_pipe};
 use crate::bucket::{Spooled, temporary_file};
@@ -78,13 +78,18 @@ pub(crate) fn verify(source: impl Read) -> Outcome {
     Ok(report("verified", verify_backup(source)?))
 }
 
-pub(crate) fn restore(
+pub(crate) async fn restore(
     node: &StoppedNode,
     mut source: impl Read,
     seekable: Option<File>,
+    is_forced: bool,
 ) -> Outcome {
     let config = node.host_config()?;
     let id = config.node;
+    if !is_forced {
+        // Running peers would replace the restored data with their own.
+        check_others_stopped(&config).await?;
+    }
 
     // A restore reads the backup twice.
     let mut backup = if let Some(file) = seekable {

@@ -50,12 +50,27 @@ impl Hosts {
 
     /// Returns the settings for a client of the only selected part that is sharded.
     pub(crate) async fn sharded_part(self, config: ClientConfig) -> Outcome<ClientConfig> {
+        self.only_part(config, &["shards"], "sharded").await
+    }
+
+    /// Returns the settings for a client of the only selected part that has Raft.
+    pub(super) async fn raft_part(self, config: ClientConfig) -> Outcome<ClientConfig> {
+        self.only_part(config, &RAFT_KINDS, "replicated by Raft").await
+    }
+
+    async fn only_part(
+        self,
+        config: ClientConfig,
+        kinds: &[&str],
+        property: &str,
+    ) -> Outcome<ClientConfig> {
         let overview = self.overview().await?;
-        let mut parts =
-            overview.parts().into_iter().map(|(_, part)| part).filter(|part| part.kind == "shards");
-        let first = parts.next().ok_or("no part is sharded")?;
+        let parts = overview.parts().into_iter().map(|(_, part)| part);
+        let mut parts = parts.filter(|part| kinds.contains(&&*part.kind));
+
+        let first = parts.next().ok_or_else(|| format!("no part is {property}"))?;
         if parts.any(|part| part.name != first.name) {
-            return Err("several parts are sharded: pass --part".into());
+            return Err(format!("several parts are {property}: pass --part").into());
         }
         Ok(config_of(&config, first))
     }

@@ -118,6 +118,20 @@ impl ReplicatedPart {
         }
     }
 
+    /// Waits until a peer has the last writes of this node.
+    async fn flush_if_leaving(&self) -> Result<(), RequestError> {
+        let running = &self.0.running;
+        if running.at_once(|_, service| service.is_leaving).await != Ok(true) {
+            return Ok(());
+        }
+
+        let limit = CATCH_UP_INTERVAL * CATCH_UP_CHECKS;
+        let flushed = running.runtime().within(limit, self.0.flush()).await;
+        flushed.ok_or_else(|| {
+            RequestError::refused("no peer takes its last writes: start one, or use force")
+        })?
+    }
+
     /// Waits until this node has all changes of `peer`.
     async fn catch_up_with(&self, peer: NodeId) -> Result<(), RequestError> {
         for _ in 0..CATCH_UP_CHECKS {
@@ -158,6 +172,19 @@ impl Family<Core, Service> for ReplicatedPart {
 
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { self.apply(change).await.map_err(|error| error.to_string()) })
+    }
+
+    fn prepare_removal(_: &mut Core, service: &mut Service) -> Result<(), String> {
+        service.is_leaving = !service.is_removed() && service.check_added().is_ok();
+        Ok(())
+    }
+
+    fn hand_over(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.flush_if_leaving().await.map_err(|error| error.to_string()) })
+    }
+
+    fn cancel_removal(_: &mut Core, service: &mut Service) {
+        service.is_leaving = false;
     }
 
     fn handle_new_hosts(&self) {

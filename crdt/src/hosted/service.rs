@@ -27,6 +27,8 @@ pub(super) struct Service {
     is_outsider: bool,
     /// Whether the node has started without values, and has not caught up with any peer since.
     pub(super) is_rebuilding: bool,
+    /// Whether its host is being removed, so that no peer would take further writes.
+    pub(super) is_leaving: bool,
     /// Oldest first.
     writers: VecDeque<Writer>,
     /// Whether the versions of the peers are still unknown after the start.
@@ -131,6 +133,7 @@ impl Service {
             members: BTreeMap::new(),
             is_outsider: false,
             is_rebuilding: is_empty,
+            is_leaving: false,
             writers: VecDeque::new(),
             is_dialing: true,
             in_trial: None,
@@ -220,7 +223,7 @@ impl Service {
         Timestamp::floor(Wall(u64::try_from(nanos).unwrap_or(u64::MAX)))
     }
 
-    fn is_removed(&self) -> bool {
+    pub(super) fn is_removed(&self) -> bool {
         !self.members.contains_key(&self.config.node) || self.environment.rejected_by().is_some()
     }
 
@@ -232,6 +235,9 @@ impl Service {
         // No member would take the write.
         if self.is_removed() {
             return Err(RequestError::refused(REMOVED));
+        }
+        if self.is_leaving {
+            return Err(RequestError::refused(LEAVING));
         }
         Ok(())
     }
@@ -326,4 +332,7 @@ impl Application<Core> for Service {
     }
 }
 
-const REMOVED: &str = "this node was removed: call `add_member` at a member, or use a new id";
+const REMOVED: &str =
+    "this node was removed: add it again with `add_member` or `quorate add`, or use a new id";
+
+const LEAVING: &str = "this host is being removed: finish that, or add it again";

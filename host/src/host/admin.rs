@@ -135,6 +135,11 @@ impl Shared {
                 Request::ChangePart { part, change } => {
                     encode(&self.change_part(&part, change).await?)
                 }
+                Request::Leave { selection } => encode(&self.leave(&selection).await?),
+                Request::Stay => {
+                    self.stay().await;
+                    encode(&())
+                }
 
                 Request::Backup { selection } => {
                     let capture = Capture { pieces: self.backup(selection), pause: None };

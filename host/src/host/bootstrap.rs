@@ -47,6 +47,8 @@ pub(super) struct View {
     pub(super) has_main_part: bool,
     /// The latest answers of the peers that are reachable, and belong to this cluster.
     pub(super) answers: BTreeMap<NodeId, Survey>,
+    /// The kinds of the parts that have data here, and that the program has not opened.
+    pub(super) unused: BTreeMap<String, String>,
 }
 
 /// A held part, which has started on an empty directory or from a backup.
@@ -154,11 +156,28 @@ impl View {
         // The part has existed before, so a bootstrap would silently replace its data with nothing.
         let key = key_of(part.name, part.kind, self.own.node);
         if self.surveys().any(|survey| survey.catalog.parts.contains_key(&key)) {
+            if !is_shared {
+                return Decision::Wait(format!(
+                    "its directory is empty, and had the only copy of its data: mount the disk, \
+                     restore it with `--part {0} --force`, or accept the loss with \
+                     `quorate recover --part {0}`",
+                    part.name
+                ));
+            }
             return Decision::Wait(format!(
                 "its directory is empty, and no reachable host has its data: start such a host, \
                  mount the disk, or restore a backup at all hosts; only if all its data is lost \
                  for good, set `bootstrap = true` under [parts.{}] for one start",
                 part.name
+            ));
+        }
+
+        // A renamed or mistyped part would start empty, beside its own data.
+        if let Some((former, _)) = self.unused.iter().find(|(_, kind)| *kind == part.kind.name) {
+            return Decision::Wait(format!(
+                "it is new, and the program has not opened `{former}`, which has data of the same \
+                 kind: open that part first, or instead, because parts cannot be renamed; if it is \
+                 retired, move its directory away"
             ));
         }
 

@@ -213,7 +213,7 @@ pub(super) fn text_of(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace('\0', "")
 }
 
-const FILE: &str = "host.catalog";
+pub(super) const FILE: &str = "host.catalog";
 const HEADER: &str = "quorate-catalog 1";
 
 /// The most that `DataDir::read` returns.

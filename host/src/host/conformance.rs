@@ -64,7 +64,7 @@ fn requests_keep_their_bytes() {
     let selection = Selection { is_forced: true, ..Selection::of(&["p"]) };
     let add = MemberChange::Add { node: NodeId(2), address: "a:1".into() };
     let remove = MemberChange::Remove { node: NodeId(2), is_forced: true };
-    let cases: [(&[&[u8]], Request); 10] = [
+    let cases: [(&[&[u8]], Request); 12] = [
         (&[b"\x01\x01"], Request::Survey { has_news: true }),
         (&[b"\x02"], Request::Status),
         (&[b"\x03"], Request::Statuses),
@@ -81,6 +81,8 @@ fn requests_keep_their_bytes() {
         (&[b"\x08", TWO], Request::Resume { session: 2 }),
         (&[b"\x09", TWO, THREE], Request::Chunk { session: 2, number: 3 }),
         (&[b"\x0a", TWO], Request::Close { session: 2 }),
+        (&[b"\x0c\0\0"], Request::Leave { selection: Selection::default() }),
+        (&[b"\x0d"], Request::Stay),
     ];
     for (fields, request) in cases {
         assert_eq!(read::<Request>(fields), request);

@@ -15,7 +15,7 @@ use super::admin::{AdminError, Request, Selection, Statuses, call, connect};
 use super::bootstrap::list;
 use super::status::STOPPED;
 use super::tunnel::check_address;
-use super::{Host, HostStatus, MemberChange, Members, Shared};
+use super::{Attached, Host, HostStatus, MemberChange, Members, Shared};
 
 impl Host {
     /// Adds the running host `node` to the cluster and its parts, or changes the address of a host.
@@ -35,11 +35,12 @@ impl Host {
     }
 
     /// Removes a host from all parts whose members can change, and then from the cluster. Returns
-    /// a line for each part.
+    /// a line for each part. If the host runs, its CRDTs first hand over their last writes. The
+    /// sagas of a host that is down stay in its directory.
     ///
     /// # Errors
     ///
-    /// [`AdminError`], as for [`add`](Self::add).
+    /// [`AdminError`] if the host runs open sagas, and as for [`add`](Self::add).
     pub async fn remove(&self, node: NodeId) -> Result<String, AdminError> {
         let change = MemberChange::Remove { node, is_forced: false };
         self.shared.change(change, &Selection::default()).await.map_err(AdminError::failed)
@@ -88,10 +89,17 @@ impl Shared {
                 if !*is_forced {
                     self.check_majority_without(*node, &statuses)?;
                 }
+                if statuses.0.get(node).is_some_and(Result::is_ok) {
+                    self.ask_to_leave(*node, selection, *is_forced).await?;
+                }
             }
         }
 
         let report = self.change_parts(&change, selection, &statuses).await?;
+        if let MemberChange::Add { node, .. } = change {
+            // A host that does not answer shows in its status if it still refuses work.
+            _ = self.call::<()>(node, &Request::Stay, START_WITHIN).await;
+        }
 
         // Remove the host from the catalog last, because the parts need to reach it until now.
         if has_main_part {
@@ -130,6 +138,44 @@ impl Shared {
             // Its port is not open yet.
             Err(_) => true,
         }
+    }
+
+    async fn ask_to_leave(
+        self: &Arc<Self>,
+        node: NodeId,
+        selection: &Selection,
+        is_forced: bool,
+    ) -> Result<(), String> {
+        let request = Request::Leave { selection: Selection { is_forced, ..selection.clone() } };
+        let outcome = self.call(node, &request, LEAVE_WITHIN).await;
+        if is_forced { Ok(()) } else { outcome }
+    }
+
+    /// Prepares the selected parts of this host for its removal.
+    pub(super) async fn leave(&self, selection: &Selection) -> Result<(), String> {
+        let mut parts = self.attached();
+        parts.retain(|it| selection.includes(it.part.name()) && it.exit_result().is_none());
+
+        // Local parts come first (`false < true`), so their refusal precedes any stop of writes.
+        parts.sort_by_key(|attached| attached.part.0.kind.members != Members::Local);
+        for Attached { part, operations } in parts {
+            if let Err(reason) = operations.prepare_removal().await
+                && !selection.is_forced
+            {
+                self.stay().await;
+                return Err(format!(
+                    "cannot remove {} from `{}`: {reason}",
+                    part.node(),
+                    part.name()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the parts of this host take work again after `leave`.
+    pub(super) async fn stay(&self) {
+        join_all(self.attached().iter().map(|it| it.operations.cancel_removal())).await;
     }
 
     /// Leaves the whole change to a custom part, if one takes it.
@@ -315,6 +361,9 @@ fn outcome_of(change: &MemberChange) -> String {
 const START_WITHIN: Duration = Duration::from_secs(5);
 
 const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Enough for a few parts to hand over their data, or to give up.
+const LEAVE_WITHIN: Duration = Duration::from_secs(60);
 
 /// How long to wait for a peer to copy a change. A slower peer gets it in its next survey.
 const COPY_WITHIN: Duration = Duration::from_secs(15);

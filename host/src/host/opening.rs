@@ -20,7 +20,9 @@ use super::context::{Context, failed};
 use super::part::PartState;
 use super::part_file::PartFile;
 use super::preamble::check_part_name;
-use super::restore::{Recovery, import_restored, is_restoring, read_pending_members};
+use super::restore::{
+    Recovery, import_restored, is_restoring, mark_recovery, read_pending_members,
+};
 use super::{Attached, Host, Kind, Members, Operations, Part, PartConfig};
 use crate::StartError;
 use crate::config::check_name;
@@ -80,7 +82,7 @@ impl Host {
 
             // A main part, and a shared part with its own data, can start at once. In all other
             // cases, the checks below depend on what the peers know.
-            let is_stored = self.shared.registry.lock().stored.contains(name);
+            let is_stored = self.shared.registry.lock().stored.contains_key(name);
             let was_restored = context.catalog.lock().restored.contains_key(name);
             let recovery = self.shared.recoveries.lock().take(name);
             let is_local = kind.members == Members::Local;
@@ -207,10 +209,15 @@ struct Plan {
 
 impl Plan {
     /// Builds the `Part` from its directory, which is created if it is missing. Blocks on disk I/O.
-    fn prepare(self, former_port: Option<std::net::SocketAddr>) -> Result<Part, StartError> {
+    fn prepare(mut self, former_port: Option<std::net::SocketAddr>) -> Result<Part, StartError> {
         let is_stateless = self.kind.members == Members::Stateless;
+        let is_local = self.kind.members == Members::Local;
         let place = self.context.disks.of_part(&self.name)?;
         let must_match_backup = self.check_backup(&place)?;
+        if is_local && mark_recovery(&place, self.recovery.is_some()).map_err(failed(&place))? {
+            self.recovery.get_or_insert(Recovery::AcceptsLoss);
+        }
+
         let stored = self.read_directory(&place)?;
         let is_empty = matches!(stored, Stored::Nothing | Stored::Held(_)) && !is_stateless;
         let members = self.members(&stored);
@@ -218,7 +225,6 @@ impl Plan {
 
         // An empty part skips the hold only with the operator's consent. For a local part, a
         // recovery counts as consent, because no peer could rebuild it.
-        let is_local = self.kind.members == Members::Local;
         let has_consent = self.config.bootstrap || (is_local && self.recovery.is_some());
         let is_main = self.context.config.is_main_part(&self.name);
         let skips_hold = is_main || (is_member && has_consent);

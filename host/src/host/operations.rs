@@ -48,7 +48,8 @@ pub enum MemberChange {
     Remove {
         /// Its id.
         node: NodeId,
-        /// Whether to continue although the running hosts that remain are no majority.
+        /// Whether to continue although the running hosts that remain are no majority, or the host
+        /// has the only copy of some data.
         is_forced: bool,
     },
 }
@@ -80,6 +81,17 @@ pub trait Operations: Send + Sync + 'static {
     /// for [`Members::Managed`].
     fn change(&self, _: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         ready(Ok(())).boxed()
+    }
+
+    /// Called at a host that is about to be removed. A part that acknowledges data which no peer
+    /// has must stop doing so, and hand that data over. An error refuses the removal.
+    fn prepare_removal(&self) -> BoxFuture<'_, Result<(), String>> {
+        ready(Ok(())).boxed()
+    }
+
+    /// Undoes `prepare_removal`, because the host stays or was added again.
+    fn cancel_removal(&self) -> BoxFuture<'_, ()> {
+        ready(()).boxed()
     }
 
     /// Returns the cluster of a part with [`Members::Managed`], or `None` if the part has stopped.

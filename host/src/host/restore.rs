@@ -9,6 +9,7 @@
 //! NAME/RESTORE.state   a `Node` backup, from which the part starts as a single-node cluster
 //! NAME/REGROW          the members that this node has yet to add, such as `2,3`; includes
 //!                      the node itself until the other hosts have confirmed the restore
+//! NAME/RECOVERING      empty; a part without peers has yet to store that its data may be old
 //! host.recover         lines with a part name (`*` for all), then `survivor` or `loss`
 //! ```
 
@@ -34,7 +35,7 @@ use crate::runtime::background_runtime;
 use crate::{AdminError, BackupInfo, HostBuilder, HostConfig, StartError};
 
 pub use self::resume::Recovery;
-pub(super) use self::resume::{Recoveries, import_restored, read_pending_members};
+pub(super) use self::resume::{Recoveries, import_restored, mark_recovery, read_pending_members};
 
 impl HostBuilder {
     /// Restores this host's data from a [backup](crate::Host::backup). An empty `parts` selects all
@@ -250,7 +251,7 @@ fn copy_data(
 
 /// Moves the files left by a held part or an interrupted import into a subdirectory.
 fn clear(directory: &DataDir) -> io::Result<()> {
-    let is_data = |name: &str| ![LOGS, STATE, UNFINISHED, REGROW].contains(&name);
+    let is_data = |name: &str| ![LOGS, STATE, UNFINISHED, REGROW, RECOVERING].contains(&name);
     directory.resume_set_aside(is_data)?;
     if has_data(directory)? {
         directory.set_aside(is_data)?;
@@ -262,6 +263,7 @@ const LOGS: &str = "RESTORE.logs";
 const STATE: &str = "RESTORE.state";
 const UNFINISHED: &str = "RESTORE.new";
 const REGROW: &str = "REGROW";
+const RECOVERING: &str = "RECOVERING";
 const RECOVER: &str = "host.recover";
 pub(super) const ALL_PARTS: &str = "*";
 const SURVIVOR: &str = "survivor";

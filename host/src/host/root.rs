@@ -1,6 +1,6 @@
 //! The top-level directory of a host, with its owner file, lock and catalog.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 
 use quorate_wal::DirectoryLock;
@@ -9,14 +9,15 @@ use quorate_wal::data_dir::{Contents, DataDir, HOST_OWNER, Place};
 use super::catalog::Catalog;
 use super::config::invalid;
 use super::context::{Disks, failed};
+use super::part_file::PartFile;
 use crate::{HostConfig, StartError};
 
 pub(super) struct HostDirectory {
     pub(super) lock: DirectoryLock,
     pub(super) files: DataDir,
     pub(super) catalog: Catalog,
-    /// The parts in the catalog that have a directory here.
-    pub(super) stored_parts: BTreeSet<String>,
+    /// The parts in the catalog that have a directory here, with their kinds.
+    pub(super) stored_parts: BTreeMap<String, String>,
 }
 
 impl HostDirectory {
@@ -39,9 +40,16 @@ impl HostDirectory {
 
         let catalog = Catalog::read(&files).map_err(failed(&place))?;
         let stored = catalog.names_at(config.node).filter(|name| disks.has_part(name));
-        let stored_parts = stored.map(str::to_owned).collect();
+        let stored_parts = stored.map(|name| (name.to_owned(), kind_of(disks, name))).collect();
         Ok(Self { lock, files, catalog, stored_parts })
     }
+}
+
+/// Returns the stored kind of a part. If that is unreadable, the start of the part reports it.
+fn kind_of(disks: &Disks, name: &str) -> String {
+    let directory = disks.of_part(name).ok().and_then(|place| DataDir::find(place).ok()?);
+    let file = directory.and_then(|directory| PartFile::read(&directory).ok()?);
+    file.map(|file| file.kind).unwrap_or_default()
 }
 
 /// Returns `true` if the directory belongs to `owner`, and `false` if it is unused. Fails
@@ -51,6 +59,11 @@ fn is_owned(files: &DataDir, place: &Place, owner: &str) -> Result<bool, StartEr
     let is_of_host = place.has(HOST_OWNER).map_err(failed(place))?;
     match files.owner().map_err(failed(place))? {
         Some(found) if found == owner => Ok(true),
+        Some(found) if is_of_host && found.is_empty() => {
+            let file = path.join(HOST_OWNER);
+            let remedy = format!("if the directory is that of this host, write `{owner}` into it");
+            Err(invalid("data", format!("{} is empty: {remedy}", file.display())))
+        }
         Some(found) if is_of_host => {
             Err(StartError::OtherOwner { path, expected: owner.to_owned(), found })
         }

@@ -51,6 +51,13 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
             // A restore or a recovery may have given the part another identity since the last run.
             catalog.identity = None;
         }
+
+        // A cluster that moves onto hosts keeps `bootstrap` until it drops its former addresses.
+        // A main part may keep it for good, as a standalone node keeps its `founders`.
+        let is_moving = context.config.parts.values().any(|part| !part.former_peers.is_empty());
+        if context.config.bootstrap && catalog.identity.is_some() && !is_moving {
+            context.set_warning("bootstrap", Some(BOOTSTRAP_LEFT_ON.to_owned()));
+        }
         *context.catalog.lock() = catalog;
 
         let surveyor = Surveyor::default();
@@ -277,3 +284,6 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// How long to wait for dropped hosts: enough for a leadership transfer and a few syncs.
 const DROP_WITHIN: Duration = Duration::from_secs(10);
+
+const BOOTSTRAP_LEFT_ON: &str = "`bootstrap` is for the first start: unset it, or a wrong `data` \
+                                 at all hosts would begin an empty cluster";

@@ -159,7 +159,7 @@ impl Shared {
         for name in self.unopened_parts().iter().filter(is_unopened) {
             warnings.push(format!(
                 "the part `{name}` has data here, but the program has not opened it: open it, or \
-                 delete its directory"
+                 move its directory away if it is retired"
             ));
         }
         for name in context.config.parts.keys().filter(is_unopened) {

@@ -155,7 +155,8 @@ impl Shared {
             }
         }
         let has_main_part = self.context.config.main_part.is_some();
-        View { own, hosts: self.context.hosts(), has_main_part, answers }
+        let unused = self.registry.lock().unused();
+        View { own, hosts: self.context.hosts(), has_main_part, answers, unused }
     }
 
     /// Asks one peer. Returns whether the outcome differs from the last one.

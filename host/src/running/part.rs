@@ -36,6 +36,19 @@ pub trait Family<P, A>: Send + Sync + 'static {
     /// Runs on the thread of the core, before the host stops it.
     fn prepare_stop(_: &mut P, _: &mut A) {}
 
+    /// See [`Operations::prepare_removal`]. Runs on the thread of the core.
+    fn prepare_removal(_: &mut P, _: &mut A) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Follows `prepare_removal`, and waits until the peers have the data.
+    fn hand_over(&self) -> BoxFuture<'_, Result<(), String>> {
+        ready(Ok(())).boxed()
+    }
+
+    /// See [`Operations::cancel_removal`]. Runs on the thread of the core.
+    fn cancel_removal(_: &mut P, _: &mut A) {}
+
     /// See [`Operations::change`].
     fn change(&self, _: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         ready(Ok(())).boxed()
@@ -224,6 +237,17 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
 
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         self.family.change(change)
+    }
+
+    fn prepare_removal(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            self.running.at_once(F::prepare_removal).await.map_err(|error| error.to_string())??;
+            self.family.hand_over().await
+        })
+    }
+
+    fn cancel_removal(&self) -> BoxFuture<'_, ()> {
+        self.running.at_once(F::cancel_removal).map(drop).boxed()
     }
 
     fn handle_new_hosts(&self) {

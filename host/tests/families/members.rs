@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::select;
+use futures::future::{join, select};
 use quorate_core::Timer as _;
 use quorate_crdt::OrSet;
 use quorate_host::NodeId;
@@ -98,4 +98,34 @@ fn all_kinds_follow_an_added_and_a_removed_host() {
     world.crash(3);
     world.pass(30);
     assert_has(world.time.run(first.host.remove(NodeId(3))).unwrap_err(), "the only copy");
+}
+
+#[test]
+fn a_removed_host_hands_over_each_write_that_it_has_acknowledged() {
+    let world = World::new(14);
+    let [first, _second, third] = bootstrap(&world);
+    let before = world.time.run(first.cart().read(OrSet::len)).unwrap();
+
+    let write_until_refused = async {
+        let mut acknowledged = 0;
+        for item in 100.. {
+            if third.cart().write(move |cart| cart.add(item)).await.is_err() {
+                break;
+            }
+            acknowledged += 1;
+            world.time.timer().sleep_until(world.time.now() + Duration::from_millis(5)).await;
+        }
+        acknowledged
+    };
+    let (acknowledged, removed) =
+        world.time.run(join(write_until_refused, first.host.remove(NodeId(3))));
+    removed.unwrap();
+
+    world.pass(10);
+    assert!(acknowledged > 0);
+    assert_eq!(world.time.run(first.cart().read(OrSet::len)), Ok(before + acknowledged));
+
+    world.time.run(first.host.add(NodeId(3), "10.0.0.3:7100")).unwrap();
+    world.pass(10);
+    world.time.run(third.cart().write(|cart| cart.add(7))).unwrap();
 }

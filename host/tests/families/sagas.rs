@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use quorate::{Node, StateMachine};
+use quorate_host::internal::{Kind, Members};
 use quorate_host::{Bytes, Certainty as _, Host, NodeId};
 use quorate_transactions::saga::{SagaId, Sagas, StepError};
 use serde::{Deserialize, Serialize};
@@ -172,22 +173,76 @@ fn the_newest_directory_still_works_after_an_old_copy_was_refused() {
 }
 
 #[test]
-fn a_restore_at_all_hosts_needs_no_further_consent() {
+fn a_restore_parks_the_open_sagas_although_its_first_start_is_interrupted() {
     let world = World::new(5);
     let _former = [2, 3].map(|id| world.start(first_config(id)));
-    let first = Machine::start(&world, Steps::End);
+    let first = Machine::start(&world, Steps::Hang);
+    world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
     let mut file = Vec::new();
     world.time.run(first.host.backup(&mut file)).unwrap();
-    world.time.run(first.sagas.start(SagaId(1), "trip", "")).unwrap();
-    world.pass(12);
+    world.crash(1);
+    assert_eq!(Machine::start(&world, Steps::End).attempts(), 1);
 
     for id in [1, 2, 3] {
         world.lose(id, &["sagas"]);
         world.builder(config(id)).restore(std::io::Cursor::new(&file), &["sagas"]).unwrap();
     }
     let _peers = [2, 3].map(|id| world.start(config(id)));
-    let restored = Machine::start(&world, Steps::End);
-    world.time.run(restored.sagas.start(SagaId(2), "trip", "")).unwrap();
+
+    // The backup is imported, but no executor has seen it.
+    let host = world.start(config(1));
+    let kind = Kind { name: "sagas", members: Members::Local };
+    drop(world.time.run(host.open_part("sagas", kind)).unwrap());
+    assert_eq!(world.disk(1, "sagas").content("RECOVERING").unwrap(), b"");
+    world.crash(1);
+
+    let restored = Machine::start(&world, Steps::Hang);
+    assert_eq!(restored.attempts(), 0);
+    world.time.run(restored.sagas.submit(SagaId(2), "trip", "")).unwrap();
+    world.crash(1);
+
+    // Later starts park no further saga.
+    let later = Machine::start(&world, Steps::End);
+    assert_eq!(later.attempts(), 1);
+    assert_eq!(world.time.run(later.sagas.parked()).unwrap(), [SagaId(1)]);
+}
+
+#[test]
+fn a_host_is_removed_only_after_its_sagas_and_then_starts_none() {
+    let world = World::new(8);
+    let peers = [2, 3].map(|id| world.start(first_config(id)));
+    let first = Machine::start(&world, Steps::Hang);
+    world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
+    assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "1 open sagas");
+    world.time.run(first.sagas.submit(SagaId(3), "trip", "")).unwrap();
+    world.crash(1);
+
+    let idle = Machine::start(&world, Steps::End);
+    world.time.run(peers[0].remove(NodeId(1))).unwrap();
+    let refusal = world.time.run(idle.sagas.submit(SagaId(2), "trip", "")).unwrap_err();
+    assert_has(refusal, "is being removed");
+
+    world.time.run(peers[0].add(NodeId(1), "10.0.0.1:7100")).unwrap();
+    world.time.run(idle.sagas.submit(SagaId(2), "trip", "")).unwrap();
+}
+
+#[test]
+fn the_status_shows_failing_steps_and_a_reached_limit() {
+    let world = World::new(9);
+    let _peers = [2, 3].map(|id| world.start(first_config(id)));
+    let host = world.start(config(1));
+    let mut settings = trips();
+    settings.max_open = 1;
+    let act = |_| async { Err(StepError::Unknown) };
+    let sagas = world.time.run(Sagas::on(&host, "sagas", settings, act)).unwrap();
+    world.pass(12);
+    assert_eq!(world.part(&host, "sagas").warnings, [""; 0]);
+
+    world.time.run(sagas.submit(SagaId(1), "trip", "")).unwrap();
+    world.pass(3);
+    let warnings = world.part(&host, "sagas").warnings.join("\n");
+    assert_has(&warnings, "keeps failing: 1");
+    assert_has(&warnings, "new sagas are refused");
 }
 
 #[test]
@@ -254,6 +309,6 @@ fn a_main_part_does_not_vouch_for_the_empty_directory_of_sagas() {
 
     let _second = start(2);
     world.pass(12);
-    assert_has(world.part(&host, "sagas").reason.unwrap(), "no reachable host has its data");
+    assert_has(world.part(&host, "sagas").reason.unwrap(), "had the only copy of its data");
     assert!(world.time.run(sagas.start(SagaId(1), "trip", "")).is_err());
 }

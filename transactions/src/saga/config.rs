@@ -123,8 +123,8 @@ pub enum StartError {
     #[error("too many sagas are open or known: try again later")]
     Full,
     /// The part has an empty directory, and its host has not let it start within 10 s. Or its
-    /// directory is an old copy.
-    #[error("the part has not started: {reason}")]
+    /// directory is an old copy, or its host is being removed.
+    #[error("the part is not ready: {reason}")]
     NotReady {
         /// The cause, and the remedy.
         reason: String,

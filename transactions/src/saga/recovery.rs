@@ -147,6 +147,7 @@ impl Executor {
             known: BTreeMap::new(),
             by_age: VecDeque::new(),
             last_number: 0,
+            is_leaving: false,
             bytes: 0,
             change_count: 0,
             deadlines: Deadlines::new(),

@@ -498,6 +498,9 @@ async fn run_tasks<F: Future<Output = Reply> + Send>(
 /// Reports results to the executor. A result must not be lost, so this waits while the queue of
 /// commands is full.
 async fn report(batch: Vec<Attempt>, link: &Link, timer: &impl Timer) {
+    #[cfg(feature = "tracing")]
+    batch.iter().for_each(log_failure);
+
     let command = move |executor: &mut Executor, dispatcher: &mut Dispatcher, now| {
         for Attempt { task, reply } in batch {
             if !task.is_turn() {
@@ -510,6 +513,25 @@ async fn report(batch: Vec<Attempt>, link: &Link, timer: &impl Timer) {
     };
     while let Err(QueueError::Full { .. }) = link.post(command.clone()) {
         timer.sleep_until(timer.now() + FULL_PAUSE).await;
+    }
+}
+
+/// Logs the attempts 1, 2, 4, 8 and so on, so that a long outage does not flood the log.
+#[cfg(feature = "tracing")]
+fn log_failure(Attempt { task, reply }: &Attempt) {
+    if let Reply::Attempt(Err(failure)) = reply
+        && !matches!(failure, Failure::Refused(_))
+        && task.attempt().is_power_of_two()
+    {
+        let saga = task.start().map_or_else(|| task.id.to_string(), |start| start.id.clone());
+        tracing::info!(
+            definition = task.definition(),
+            saga,
+            step = task.step(),
+            attempt = task.attempt(),
+            reason = %failure,
+            "attempt failed"
+        );
     }
 }
 

@@ -24,7 +24,10 @@ pub enum Error {
     #[error("an operator has abandoned the saga: check its effects at the services")]
     Abandoned,
     /// No committed saga has this name and id, or its retention has ended.
-    #[error("the saga is unknown or has expired: check its name and its id, and start it first")]
+    #[error(
+        "the saga is unknown here, or has expired: check its name and its id, and ask the process \
+         whose directory or database has it"
+    )]
     UnknownSaga,
     /// The function has ended or was cancelled, so nothing would receive the signal.
     #[error("the signal comes too late: ask for the result of the saga")]

@@ -52,6 +52,9 @@ impl Workflows {
     /// Runs sagas as the part `name` of `host`, whose peers notice an old copy of the directory.
     /// [`Sagas::on`] describes that, and lists the settings in the table of the part.
     ///
+    /// **Each host has its own sagas.** An id that is submitted at two hosts runs twice, with
+    /// different [keys](super::Step::key). The [module](super#several-processes) has the remedies.
+    ///
     /// # Errors
     ///
     /// See [`StartError`].

@@ -14,6 +14,8 @@
 //! Chunk        u8 9 | u64 session | u64 number   bytes
 //! Close        u8 10 | u64 session
 //! Claim        u8 11 | part | u64 node | claim   claim
+//! Leave        u8 12 | selection
+//! Stay         u8 13
 //!
 //! change      u8 0 | u64 node | address, or u8 1 | u64 node | bool is forced
 //! selection   list of names | bool is forced
@@ -53,6 +55,10 @@ pub(crate) enum Request {
     Close { session: u64 },
     /// Checks a part for a rollback against the claim that `witness` remembers. See `claims.rs`.
     Claim { part: String, witness: NodeId, recalled: Claim },
+    /// Prepares the selected parts of the receiver for its removal.
+    Leave { selection: Selection },
+    /// Undoes `Leave`.
+    Stay,
 }
 
 impl Request {
@@ -113,6 +119,11 @@ impl Wire for Request {
                 witness.0.encode(out);
                 recalled.encode(out);
             }
+            Self::Leave { selection } => {
+                out.put_u8(12);
+                selection.encode(out);
+            }
+            Self::Stay => out.put_u8(13),
         }
     }
 
@@ -139,6 +150,8 @@ impl Wire for Request {
                 witness: take_node(input)?,
                 recalled: Claim::decode(input)?,
             },
+            12 => Self::Leave { selection: Selection::decode(input)? },
+            13 => Self::Stay,
             found => return Err(DecodeError::UnknownKind { field: "request", found }),
         })
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 pub struct Selection {
     /// Empty for all parts.
     pub parts: BTreeSet<String>,
-    /// Whether a backup skips unavailable members instead of failing.
+    /// Whether a backup skips unavailable members, or a removal ignores objections.
     pub is_forced: bool,
 }
 

@@ -10,7 +10,7 @@ use quorate_core::{Disk as _, File as _, NodeId};
 use quorate_wal::DirectoryFile;
 use quorate_wal::data_dir::{DataDir, Place};
 
-use super::{ALL_PARTS, LOGS, RECOVER, REGROW, STATE, SURVIVOR, clear};
+use super::{ALL_PARTS, LOGS, RECOVER, RECOVERING, REGROW, STATE, SURVIVOR, clear};
 use crate::host::catalog::{members_text, parse_members, text_of};
 use crate::host::{Attached, MemberChange, Part};
 
@@ -73,6 +73,18 @@ impl Recoveries {
     }
 }
 
+/// Returns whether a part without peers continues with data that may be old, after a restore or a
+/// requested recovery. That holds across crashes, until `Part::finish_recovery`.
+///
+/// Blocks on disk I/O.
+pub(crate) fn mark_recovery(place: &Place, is_requested: bool) -> io::Result<bool> {
+    let Some(directory) = DataDir::find(place)? else { return Ok(is_requested) };
+    if is_requested || place.has(LOGS)? {
+        directory.replace(RECOVERING, &[])?;
+    }
+    place.has(RECOVERING)
+}
+
 /// Imports a restored log image, if there is one. Returns whether a restored state is waiting for
 /// `Part::import_state`. Blocks on disk I/O.
 pub(crate) fn import_restored(directory: &DataDir) -> io::Result<bool> {
@@ -113,6 +125,12 @@ impl Part {
     #[must_use]
     pub fn recovery(&self) -> Option<Recovery> {
         self.0.recovery
+    }
+
+    /// Ends the recovery of a part without peers. Call it once its consequences are durable.
+    pub async fn finish_recovery(&self) -> io::Result<()> {
+        let place = self.place();
+        self.runtime().blocking(move || DataDir::new(place.open()?).remove(RECOVERING)).await?
     }
 }
 

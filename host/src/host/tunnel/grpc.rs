@@ -55,9 +55,16 @@ impl Host {
     /// # Examples
     ///
     /// ```
-    /// async fn serve(host: &quorate_host::Host) -> Result<(), Box<dyn std::error::Error>> {
+    /// async fn serve(
+    ///     host: &quorate_host::Host,
+    ///     terminated: impl Future<Output = ()>,
+    /// ) -> Result<(), Box<dyn std::error::Error>> {
     ///     let server = tonic::transport::Server::builder().add_service(host.grpc_service()?);
-    ///     Ok(server.serve("0.0.0.0:50051".parse()?).await?)
+    ///     let shutdown = async {
+    ///         terminated.await;
+    ///         host.stop().await;
+    ///     };
+    ///     Ok(server.serve_with_shutdown("0.0.0.0:50051".parse()?, shutdown).await?)
     /// }
     /// ```
     pub fn grpc_service(&self) -> Result<GrpcService, StartError> {

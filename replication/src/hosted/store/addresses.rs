@@ -130,4 +130,16 @@ mod tests {
         assert_eq!(encoded, b"\x01\x01\x02\x03b:7\x01\x01"[..]);
         assert_eq!(Addresses::decode(&mut encoded.freeze()), Ok(addresses));
     }
+
+    #[test]
+    fn the_file_keeps_its_format() {
+        let data = tempfile::tempdir().expect("there is a temporary directory");
+        let config = Config::new(NodeId(2), data.path(), [(NodeId(2), "b:7")]);
+        let addresses = Addresses { members: config.peers.clone(), removed: [NodeId(1)].into() };
+        addresses.save(&config).expect("the directory exists");
+
+        let file = std::fs::read(data.path().join("MEMBERS")).expect("it was saved");
+        assert_eq!(file, b"\x01\x01\x02\x03b:7\x01\x01\xfa\x8b\x2c\x5a\xe4\x63\x4d\x0b");
+        assert_eq!(Addresses::load(&config), Some(addresses));
+    }
 }

@@ -1,5 +1,6 @@
 //! Sagas on a directory of `quorate-host`: as a part of a host, or for `Workflows`.
 
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
@@ -19,7 +20,8 @@ use quorate_transport::CallError;
 
 use super::{Dispatcher, Link, QueueError, Sagas, attempt, run_tasks, writer_id};
 use crate::saga::flow::{Clock, Reply};
-use crate::saga::{self, Config, Executor, StepError, Task};
+use crate::saga::instance::Step;
+use crate::saga::{self, Config, Executor, SagaId, StepError, Task};
 
 pub(crate) type Hosted = Running<Executor, Dispatcher>;
 
@@ -28,6 +30,9 @@ impl Sagas {
     /// copies. So a part whose directory is lost stays held, and runs no step. An old copy of the
     /// directory runs none either, once it reaches a host that has seen a later state. The hosts
     /// note its progress about every 5 s, so a smaller loss goes unnoticed.
+    ///
+    /// **Ids are unique only within one host.** A start that is repeated at another host runs a
+    /// second saga, so send each id to one host, also after a failure.
     ///
     /// `act` is called as by [`over`](Self::over). Its futures share one thread, on which the tokio
     /// runtime of the caller is the current one, if there is one. If `act` owns the handle of
@@ -138,6 +143,10 @@ pub(crate) async fn serve<F: Future<Output = Reply> + Send>(
     perform: impl Fn(Task) -> F + Send,
 ) {
     running.until_release().await;
+    if running.environment().is_recovering() {
+        finish_recovery(running).await;
+    }
+
     let link = Link::Part(running.clone());
     let tasks = run_tasks(queue, &link, running.runtime(), perform);
 
@@ -148,6 +157,18 @@ pub(crate) async fn serve<F: Future<Output = Reply> + Send>(
 
 pub(crate) fn read_clock(runtime: &AnyRuntime) -> Clock {
     Clock { now: runtime.now(), wall: Instant::default() + runtime.time_since_1970() }
+}
+
+/// Ends the recovery once the parked state is durable.
+async fn finish_recovery(running: &Hosted) {
+    let record = |executor: &mut Executor, _| {
+        // Any id will do, because only the sync matters.
+        executor.report_recorded(SagaId(0));
+        Ok::<_, Infallible>(())
+    };
+    if Sagas::hosted(running.clone()).run_durably(record).await.is_ok() {
+        running.environment().finish_recovery().await;
+    }
 }
 
 /// Waits until the directory is known to be an old copy. Checks that at each poll.
@@ -188,19 +209,65 @@ pub(crate) struct SagasPart {
     pings: Option<Mutex<mpsc::Sender<oneshot::Sender<()>>>>,
 }
 
+impl Executor {
+    /// Counts the sagas that repeat a step after several failures. Takes O(open steps) time.
+    fn count_failing(&self) -> usize {
+        let is_failing = |step: &Step| {
+            step.is_active && step.last_error.is_some() && step.attempts >= FAILING_ATTEMPTS
+        };
+        self.open.values().filter(|saga| saga.steps.iter().any(is_failing)).count()
+    }
+}
+
 impl Family<Executor, Dispatcher> for SagasPart {
     fn describe(executor: &mut Executor, _: &mut Dispatcher, status: &mut PartStatus) {
         status.summary = format!("{} open sagas", executor.open.len());
         let parked = executor.parked().count();
         if parked > 0 {
-            status.warnings.push(format!("sagas that need an operator: {parked}, see `parked`"));
+            let remedy = "the method `parked` lists them";
+            status.warnings.push(format!("sagas that need an operator: {parked}; {remedy}"));
         }
+
+        let failing = executor.count_failing();
+        if failing > 0 {
+            let remedy = "the method `open` and the log have the errors";
+            status.warnings.push(format!("sagas whose step keeps failing: {failing}; {remedy}"));
+        }
+
+        let smallest_input_bytes = 1;
+        if executor.is_full(smallest_input_bytes) {
+            status.warnings.push(FULL.to_owned());
+        }
+        if executor.is_leaving {
+            status.set_unready(saga::LEAVING);
+        }
+    }
+
+    /// No other host could continue an open saga.
+    fn prepare_removal(executor: &mut Executor, _: &mut Dispatcher) -> Result<(), String> {
+        // This also holds if the removal is forced.
+        executor.is_leaving = true;
+
+        let open = executor.open.len();
+        if open > 0 {
+            return Err(format!(
+                "it has the only copy of {open} open sagas: send it no new ones and let these end, \
+                 or use force"
+            ));
+        }
+        Ok(())
+    }
+
+    fn cancel_removal(executor: &mut Executor, _: &mut Dispatcher) {
+        executor.is_leaving = false;
     }
 
     fn metrics(executor: &mut Executor, _: &mut Dispatcher) -> String {
         let parked = executor.parked().count() as u64;
+        let failing = executor.count_failing() as u64;
         gauge("sagas_open", "Sagas that run, or are parked", executor.open.len() as u64)
             + &gauge("sagas_parked", "Sagas that need an operator", parked)
+            + &gauge("sagas_failing", "Sagas whose step keeps failing", failing)
     }
 
     fn prepare_stop(executor: &mut Executor, _: &mut Dispatcher) {
@@ -218,6 +285,12 @@ impl Family<Executor, Dispatcher> for SagasPart {
 }
 
 const KIND: Kind = Kind { name: "sagas", members: Members::Local };
+
+/// With the default pauses, a step has failed for about a second by then.
+const FAILING_ATTEMPTS: u32 = 5;
+
+const FULL: &str = "new sagas are refused: lower `retention`, or raise `max_open`, `max_known` or \
+                    `max_bytes`";
 
 /// A record has 16 MiB.
 const OUTPUT_BYTES_MAX: usize = 15 << 20;

@@ -278,7 +278,8 @@ impl Slot {
 }
 
 fn mismatch(finding: &str) -> Halt {
-    Halt::new(Cause::Changed, format!("{finding}: restore the code, or guard it with `is_patched`"))
+    let remedy = "restore the code, guard it with `is_patched`, or finish the rolling upgrade";
+    Halt::new(Cause::Changed, format!("{finding}: {remedy}"))
 }
 
 fn misuse(reason: &str) -> Halt {
