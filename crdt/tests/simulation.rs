@@ -55,6 +55,7 @@ fn restored_backups_do_no_harm() {
 /// The node later returns to the log that the backup had replaced. A counter keeps the additions of
 /// only one of them, so its value is checked only for agreement.
 #[test]
+#[ignore = "campaign"]
 fn former_directories_lose_no_element() {
     suite::<OrMap<u64, u64>>("former_directories_lose_no_element", Logs::BroughtBack)
         .must_see(["former directory", "diverged"])

@@ -212,6 +212,7 @@ async fn files_that_would_lock_a_node_out_are_not_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "campaign"]
 async fn tls_is_turned_on_and_its_authority_replaced_without_a_failed_write() {
     let site = Site::new();
     let old = Authority::new("old");

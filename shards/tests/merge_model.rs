@@ -9,6 +9,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 #[test]
+#[ignore = "campaign"]
 fn no_order_of_a_merge_loses_or_repeats_a_write() {
     assert!(explore(Mistake::None).unwrap() > 10_000);
 }

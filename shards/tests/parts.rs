@@ -26,6 +26,7 @@ use self::kinds::{Handle, KINDS, Kind};
 use crate::cluster::Text;
 
 #[test]
+#[ignore = "campaign"]
 fn each_kind_serves_clients_and_survives_a_restart_under_smol() {
     let directory = TempDir::new().unwrap();
     let ports = Ports::for_test(3);

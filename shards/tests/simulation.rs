@@ -91,6 +91,7 @@ fn replicas_agree_through_upgrades_rollbacks_and_skips() {
 }
 
 #[test]
+#[ignore = "campaign"]
 fn shards_on_redb_keep_their_laws() {
     suite(
         "shards_on_redb_keep_their_laws",

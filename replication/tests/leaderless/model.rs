@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 #[test]
+#[ignore = "campaign"]
 fn quorums_overlap_at_every_moment_of_a_move_and_no_deleted_value_returns() {
     for schedule in SCHEDULES {
         assert_eq!(Model { schedule, without: None }.search(), Ok(()), "{schedule:?}");

@@ -35,6 +35,7 @@ fn no_deleted_value_returns_with_emptied_disks_and_messages_that_are_days_late()
 }
 
 #[test]
+#[ignore = "campaign"]
 fn old_copies_lose_no_write_that_has_a_witness() {
     suite("old_copies_lose_no_write_that_has_a_witness", Scenario::Claims)
         .adjust(Plan::add_accidents)
@@ -43,6 +44,7 @@ fn old_copies_lose_no_write_that_has_a_witness() {
 }
 
 #[test]
+#[ignore = "campaign"]
 fn old_copies_without_claims_reuse_no_version_and_keep_their_writes() {
     suite("old_copies_without_claims_reuse_no_version_and_keep_their_writes", Scenario::Seconds)
         .adjust(Plan::add_restores)
@@ -52,6 +54,7 @@ fn old_copies_without_claims_reuse_no_version_and_keep_their_writes() {
 
 /// The world and the ledger fail a run in which an intact disk is taken for an old copy.
 #[test]
+#[ignore = "campaign"]
 fn crashes_and_partitions_refuse_no_replica() {
     suite("crashes_and_partitions_refuse_no_replica", Scenario::Claims)
         .must_see(["crash", "power cut", "partition"])
@@ -67,6 +70,7 @@ fn reads_scans_and_paxos_stay_correct_while_keys_move() {
 }
 
 #[test]
+#[ignore = "campaign"]
 fn moves_survive_emptied_disks() {
     suite("moves_survive_emptied_disks", Scenario::Moves)
         .faults(Faults::all().with(Family::Wipe))
@@ -76,6 +80,7 @@ fn moves_survive_emptied_disks() {
 }
 
 #[test]
+#[ignore = "campaign"]
 fn moves_survive_old_copies() {
     suite("moves_survive_old_copies", Scenario::Moves)
         .adjust(Plan::add_restores)

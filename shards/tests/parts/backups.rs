@@ -20,6 +20,7 @@ use super::kinds::Kind;
 use super::world::{World, address};
 
 #[test]
+#[ignore = "campaign"]
 fn a_bank_on_five_nodes_is_backed_up_while_ranges_change_and_restored_onto_three() {
     let mut world = World::with_founders(5, 1);
     let nodes = start_all::<Rows>(&world, Layout::ordered());

@@ -21,6 +21,7 @@ fn crashes_and_partitions_lose_nothing_and_repeat_from_a_seed() {
 }
 
 #[test]
+#[ignore = "campaign"]
 fn a_plain_transport_and_storage_lose_nothing_and_repeat_from_a_seed() {
     for kind in KINDS {
         assert_eq!(run_with_faults(kind, true), run_with_faults(kind, true), "{kind:?}");
@@ -71,6 +72,7 @@ fn founders_that_have_lost_their_directories_stay_held() {
 }
 
 #[test]
+#[ignore = "campaign"]
 fn a_sole_founder_that_has_lost_its_directory_founds_no_second_cluster() {
     for kind in KINDS {
         let mut world = World::new(2);
@@ -121,6 +123,7 @@ fn each_kind_follows_the_replacement_of_a_host() {
 }
 
 #[test]
+#[ignore = "campaign"]
 fn a_large_snapshot_on_a_slow_link_causes_no_election_in_another_part() {
     let mut world = World::new(3);
     for name in ["source", "large"] {

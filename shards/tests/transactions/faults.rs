@@ -19,6 +19,7 @@ use super::key;
 use super::virtual_cluster::{Node, VirtualCluster};
 
 #[test]
+#[ignore = "campaign"]
 fn commits_are_strictly_serializable_under_faults() {
     run_with_faults(0);
 }

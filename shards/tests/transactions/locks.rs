@@ -16,6 +16,7 @@ use super::virtual_cluster::{Node, VirtualCluster};
 use super::{HOUR, amount, key, options, stored_command, total, value};
 
 #[test]
+#[ignore = "campaign"]
 fn two_long_transactions_finish_beside_updates_and_inserts() {
     for is_bound in [false, true] {
         // One range keeps its leader. A new leader would lose the queue, which costs an attempt.
