@@ -3,18 +3,19 @@
 use futures::future::try_join_all;
 use quorate::{NodeId, Right};
 
-use crate::Outcome;
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::history::{MAX_STEPS, Operation};
 use crate::load::Load;
 use crate::register::{Command, KEYS, Reading};
+use crate::{Outcome, Target};
 
 /// Waits until the cluster has recovered, and ends the window of the history. Fails unless each
 /// key accepts a write, the window is linearizable, and all replicas reach its last state.
 pub(crate) async fn run(cluster: &mut Cluster, load: &Load) -> Outcome<()> {
     cluster.await_health().await?;
     load.plan.lock().addresses = cluster.client_addresses(&cluster.members());
+    load.plan.lock().tallies = cluster.tally_addresses();
     await_progress(cluster, load).await?;
 
     let _paused = load.gate.write().await;
@@ -29,6 +30,10 @@ pub(crate) async fn run(cluster: &mut Cluster, load: &Load) -> Outcome<()> {
     for node in cluster.members() {
         let compare = async |cluster: &Cluster| compare_replicas(cluster, node, &sealed).await;
         cluster.retry("equal replicas", compare).await?;
+    }
+    if cluster.site.target == Target::Host {
+        let check = async |cluster: &Cluster| load.tally.check(&cluster.tally_addresses()).await;
+        cluster.retry("an exact tally", check).await?;
     }
     Ok(())
 }

@@ -10,8 +10,9 @@ use quorate::{Client, NodeId, Right, Status};
 use quorate_harness::{Ports, Process, Signal};
 use tokio::time::{sleep, timeout};
 
+use crate::member::SHARDS_PART;
 use crate::site::{Addresses, Site};
-use crate::{Error, Outcome};
+use crate::{Error, Outcome, Target};
 
 pub(crate) struct Cluster {
     pub(crate) site: Site,
@@ -70,6 +71,11 @@ impl Cluster {
         self.processes.remove(&node).expect("a fault takes only nodes that run")
     }
 
+    /// Watches a process that [`spawn`](Self::spawn) has returned.
+    pub(crate) fn adopt(&mut self, node: NodeId, process: Process) {
+        self.processes.insert(node, process);
+    }
+
     /// Deletes a member that was removed, and whose process has ended.
     pub(crate) fn forget(&mut self, node: NodeId) -> Outcome<()> {
         self.members.remove(&node);
@@ -104,6 +110,10 @@ impl Cluster {
             for node in cluster.members() {
                 cluster.check_health(node).await.map_err(|error| format!("{node}: {error}"))?;
             }
+            if cluster.site.target == Target::Host {
+                let addresses = cluster.client_addresses(&cluster.members());
+                cluster.site.operate(&addresses, &["status"]).await?;
+            }
             Ok(())
         };
         self.retry("a healthy cluster", check_all).await
@@ -116,6 +126,11 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Starts a process of `node`, whose end is no failure.
+    pub(crate) fn spawn(&self, node: NodeId) -> Outcome<Process> {
+        self.site.start(node, &self.site.configure(node, &self.members, &[])?)
     }
 
     pub(crate) fn signal(&self, node: NodeId, signal: Signal) -> Outcome<()> {
@@ -135,7 +150,17 @@ impl Cluster {
     }
 
     pub(crate) fn client_addresses(&self, nodes: &[NodeId]) -> Vec<SocketAddr> {
-        nodes.iter().map(|node| self.members[node].clients).collect()
+        let all = nodes.iter().map(|node| self.members[node]);
+        let is_host = self.site.target == Target::Host;
+        all.map(|addresses| if is_host { addresses.peers } else { addresses.clients }).collect()
+    }
+
+    /// Returns the addresses at which the members serve the tally. Only hosts have one.
+    pub(crate) fn tally_addresses(&self) -> Vec<SocketAddr> {
+        if self.site.target != Target::Host {
+            return Vec::new();
+        }
+        self.members.values().map(|addresses| addresses.clients).collect()
     }
 
     /// Returns the client of an operator that calls only `nodes`.
@@ -157,10 +182,21 @@ impl Cluster {
     }
 
     pub(crate) fn ended(&self, node: NodeId, status: ExitStatus) -> Error {
-        let log = fs::read_to_string(self.site.log(node)).unwrap_or_default();
-        let lines = Vec::from_iter(log.lines());
+        let output = self.site.output(node).unwrap_or_default();
+        let output = String::from_utf8_lossy(&output);
+        let lines = Vec::from_iter(output.lines());
         let tail = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
         format!("{node} has ended by itself, with {status}:\n{tail}").into()
+    }
+
+    pub(crate) async fn check_health(&self, node: NodeId) -> Outcome<()> {
+        let mut config = self.site.client_config(Right::Admin, &self.client_addresses(&[node]));
+        self.check_handle(&Client::new(config.clone())?).await?;
+        if self.site.target == Target::Host {
+            config.part = Some(SHARDS_PART.to_owned());
+            self.check_handle(&Client::new(config)?).await?;
+        }
+        Ok(())
     }
 
     fn start_with(&mut self, node: NodeId, founders: &[NodeId]) -> Outcome<()> {
@@ -169,8 +205,7 @@ impl Cluster {
         Ok(())
     }
 
-    async fn check_health(&self, node: NodeId) -> Outcome<()> {
-        let admin = self.admin(&[node])?;
+    async fn check_handle(&self, admin: &Client<()>) -> Outcome<()> {
         let health = admin.health().await?;
         if !health.is_ready {
             return Err(format!("not ready: {}", health.reason.unwrap_or_default()).into());

@@ -1,5 +1,6 @@
 //! The faults. Each one stays within the promises of the crates, and ends with all members running.
 
+use std::path::PathBuf;
 use std::time::Duration;
 use std::{fmt, fs};
 
@@ -10,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::cluster::{Cluster, SURVIVOR, VETERAN};
 use crate::load::Load;
-use crate::{Outcome, Target, backup, random};
+use crate::{Outcome, Target, accidents, backup, random};
 
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Fault {
@@ -24,6 +25,11 @@ pub(crate) enum Fault {
     Suspend,
     SuspendLeader,
     EmptyDirectory,
+    RollBack,
+    /// On a host, this and the next fault hit one part.
+    DeleteLog,
+    CorruptLog,
+    SwapDirectories,
     /// Adds a member with a new id, and removes another one.
     ReplaceMember,
     /// Makes the survivor the leader, so that the leaks of a leader show.
@@ -49,10 +55,16 @@ impl Fault {
             Self::Suspend,
             Self::SuspendLeader,
             Self::EmptyDirectory,
+            Self::RollBack,
+            Self::DeleteLog,
+            Self::CorruptLog,
+            Self::SwapDirectories,
             Self::ReplaceMember,
         ];
-        if target == Target::Node {
-            faults.extend([Self::Transfer, Self::Backup]);
+        match target {
+            Target::Node => faults.extend([Self::Transfer, Self::Backup]),
+            Target::Shards => {}
+            Target::Host => faults.push(Self::Transfer),
         }
         faults
     }
@@ -77,6 +89,18 @@ impl Injector<'_> {
                 self.cluster.signal(victim, Signal::Continue)?;
             }
             Fault::EmptyDirectory => self.empty_directory(victim).await?,
+            Fault::RollBack => accidents::roll_back(self.cluster, victim).await?,
+            Fault::DeleteLog => {
+                let directory = self.choose_log(victim);
+                accidents::delete_log(self.cluster, victim, &directory).await?;
+            }
+            Fault::CorruptLog => {
+                let directory = self.choose_log(victim);
+                accidents::corrupt_log(self.cluster, victim, &directory).await?;
+            }
+            Fault::SwapDirectories => {
+                accidents::swap_directories(self.cluster, [victim, victims[1]]).await?;
+            }
             Fault::ReplaceMember => {
                 self.add_member().await?;
                 self.remove_member(victim).await?;
@@ -91,16 +115,24 @@ impl Injector<'_> {
         let candidates = match fault {
             Fault::KillAll => return Ok(self.cluster.members()),
             Fault::KillOthers => return Ok(self.members_except(&[SURVIVOR])),
+            Fault::SwapDirectories => return Ok(self.members_except(&[SURVIVOR, VETERAN])),
             Fault::KillLeader => vec![self.killable_leader().await?],
             Fault::SuspendLeader => vec![self.leader_except(None).await?],
             Fault::Transfer => vec![SURVIVOR],
             Fault::Kill => self.members_except(&[SURVIVOR]),
             Fault::Suspend | Fault::Backup => self.cluster.members(),
-            Fault::EmptyDirectory | Fault::ReplaceMember => {
-                self.members_except(&[SURVIVOR, VETERAN])
-            }
+            Fault::EmptyDirectory
+            | Fault::RollBack
+            | Fault::DeleteLog
+            | Fault::CorruptLog
+            | Fault::ReplaceMember => self.members_except(&[SURVIVOR, VETERAN]),
         };
         Ok(vec![random::choose(&mut self.random, &candidates)])
+    }
+
+    fn choose_log(&mut self, node: NodeId) -> PathBuf {
+        let mut directories = self.cluster.site.raft_directories(node);
+        directories.swap_remove(random::index(&mut self.random, directories.len()))
     }
 
     /// Returns the leader. If the survivor leads, it is first suspended until it is deposed.
@@ -146,17 +178,19 @@ impl Injector<'_> {
     }
 
     async fn add_member(&mut self) -> Outcome<()> {
-        let admin = self.cluster.admin(&self.cluster.members())?;
+        let site = self.cluster.site.clone();
+        let members = self.cluster.client_addresses(&self.cluster.members());
         let node = self.cluster.enroll();
-        let address = self.cluster.peer_address(node);
+        let id = node.0.to_string();
+        let address = self.cluster.peer_address(node).to_string();
+        let add = async || site.operate(&members, &["add", &id, &address]).await;
         self.cluster.start(node)?;
+
         // The first attempt overlaps the restart of the new member or of an old one.
         let interrupted = random::choose(&mut self.random, &[node, VETERAN]);
-        let (_, restarted) =
-            tokio::join!(admin.add(node, address), self.maybe_interrupt(interrupted));
+        let (_, restarted) = tokio::join!(add(), self.maybe_interrupt(interrupted));
         restarted?;
-        let add = async |_: &Cluster| Ok(admin.add(node, address).await?);
-        self.cluster.retry("a new member", add).await
+        self.cluster.retry("a new member", async |_: &Cluster| add().await).await
     }
 
     /// Removes a member that runs and must then stop, or one that has failed for good.
@@ -167,14 +201,29 @@ impl Injector<'_> {
             self.cluster.kill(&[node])?;
             None
         };
-        let admin = self.cluster.admin(&self.members_except(&[node]))?;
-        let remove = async |_: &Cluster| match admin.remove(node).await {
-            // An attempt with an unknown outcome may have removed it.
-            Ok(()) | Err(ClientError::NoMember { .. }) => Ok(()),
-            Err(error) => Err(error.into()),
+
+        let others = self.members_except(&[node]);
+        let id = node.0.to_string();
+        let mut arguments = vec!["remove", &id];
+        if process.is_none() {
+            // The hosts cannot know that the tally has flushed each acknowledged increment.
+            arguments.push("--force");
+        }
+        let remove = async |cluster: &Cluster| {
+            if cluster.site.target == Target::Host {
+                let addresses = cluster.client_addresses(&others);
+                return cluster.site.operate(&addresses, &arguments).await;
+            }
+            match cluster.admin(&others)?.remove(node).await {
+                // An attempt with an unknown outcome may have removed it.
+                Ok(()) | Err(ClientError::NoMember { .. }) => Ok(()),
+                Err(error) => Err(error.into()),
+            }
         };
         self.cluster.retry("the removal of a member", remove).await?;
-        if let Some(mut process) = process {
+
+        // A removed host runs until it is killed, which dropping its process does.
+        if let Some(mut process) = process.filter(|_| self.cluster.site.target != Target::Host) {
             let ending = async |_: &Cluster| Ok(process.try_wait()?.ok_or("it still runs")?);
             let status = self.cluster.retry("the end of the removed member", ending).await?;
             if !status.success() {
@@ -219,6 +268,10 @@ impl fmt::Display for Fault {
             Self::Suspend => "suspend",
             Self::SuspendLeader => "suspend the leader",
             Self::EmptyDirectory => "empty a directory",
+            Self::RollBack => "roll a directory back",
+            Self::DeleteLog => "delete a log",
+            Self::CorruptLog => "corrupt a log",
+            Self::SwapDirectories => "swap two directories",
             Self::ReplaceMember => "replace a member",
             Self::Transfer => "transfer the leadership",
             Self::Backup => "back up and restore",

@@ -19,7 +19,8 @@ use crate::client::Client;
 use crate::history::{Ending, Operation, Record, Window};
 use crate::register::{Command, KEYS, Key, Reading, padding};
 use crate::site::Site;
-use crate::{Outcome, random};
+use crate::tally::Tally;
+use crate::{Outcome, Target, random};
 
 /// The state that all workers share.
 pub(crate) struct Load {
@@ -31,6 +32,7 @@ pub(crate) struct Load {
     pub(crate) plan: Mutex<Plan>,
     pub(crate) window: Mutex<Window>,
     pub(crate) counts: Mutex<Counts>,
+    pub(crate) tally: Tally,
     site: Site,
     began: std::time::Instant,
 }
@@ -39,6 +41,8 @@ pub(crate) struct Load {
 pub(crate) struct Plan {
     /// The addresses for new visitors.
     pub(crate) addresses: Vec<SocketAddr>,
+    /// The addresses of the tally.
+    pub(crate) tallies: Vec<SocketAddr>,
     /// The first of the [`LONG_KEYS`] keys with long values. When it rises, further ranges split.
     pub(crate) first_long_key: Key,
 }
@@ -50,6 +54,7 @@ pub(crate) struct Counts {
     pub(crate) failed_writes: u64,
     pub(crate) unknown_writes: u64,
     pub(crate) visitors: u64,
+    pub(crate) increments: u64,
 }
 
 struct Worker {
@@ -67,6 +72,7 @@ impl Load {
             plan: Mutex::new(plan),
             window: Mutex::new(Window::first()),
             counts: Mutex::default(),
+            tally: Tally::default(),
             site,
             began: std::time::Instant::now(),
         })
@@ -86,6 +92,9 @@ impl Load {
             } else {
                 workers.spawn(worker.visit());
             }
+        }
+        if self.site.target == Target::Host {
+            workers.spawn(Arc::clone(self).count(SplitMix64::new(random.next_u64())));
         }
         workers
     }
@@ -124,6 +133,17 @@ impl Load {
 
     pub(crate) fn now(&self) -> Instant {
         Instant::default() + self.began.elapsed()
+    }
+
+    /// Increments the tally at one member after another.
+    async fn count(self: Arc<Self>, mut random: SplitMix64) -> Outcome<()> {
+        loop {
+            sleep(random::duration(&mut random, PAUSE_MAX)).await;
+            let _open = self.gate.read().await;
+            let address = random::choose(&mut random, &self.plan.lock().tallies);
+            let is_acknowledged = self.tally.increment(address).await;
+            self.counts.lock().increments += u64::from(is_acknowledged);
+        }
     }
 
     fn record(&self, record: Record) {

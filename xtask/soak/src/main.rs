@@ -10,6 +10,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "processes run in real time")]
 
+mod accidents;
 mod backup;
 mod checkpoint;
 mod client;
@@ -25,6 +26,7 @@ mod random;
 mod register;
 mod run;
 mod site;
+mod tally;
 mod usage;
 
 use std::path::PathBuf;
@@ -39,7 +41,7 @@ use clap::{Parser, ValueEnum, value_parser};
 #[derive(Parser)]
 #[command(name = "cargo xtask soak", bin_name = "cargo xtask soak")]
 struct Arguments {
-    /// Default: both, side by side.
+    /// Default: all, side by side.
     target: Option<Target>,
     /// The length of the measurement. It continues until each kind of fault has happened.
     #[arg(long, value_name = "M", default_value_t = 30)]
@@ -48,7 +50,7 @@ struct Arguments {
     /// Decides the faults and the requests. Default: a number from the system clock.
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// The place for the directories `node` and `shards`, which a run replaces.
+    /// The place for the directory of each target, which a run replaces.
     #[arg(long, hide = true, default_value = "target/soak")]
     directory: PathBuf,
     /// Runs one member with these settings.
@@ -62,6 +64,8 @@ enum Target {
     Node,
     /// `Shards` on redb, with splits and moves.
     Shards,
+    /// Hosts with mTLS, and a `Node`, `Shards` and a CRDT as their parts.
+    Host,
 }
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -87,7 +91,7 @@ async fn run(arguments: Arguments) -> Outcome<()> {
     process::end_with_parent()?;
     let clock = SystemTime::now().duration_since(UNIX_EPOCH)?;
     let seed = arguments.seed.unwrap_or(clock.as_secs());
-    let Some(target) = arguments.target else { return run_both(&arguments, seed) };
+    let Some(target) = arguments.target else { return run_all(&arguments, seed) };
     if let Some(settings) = arguments.member {
         return member::run(target, &settings).await;
     }
@@ -99,7 +103,7 @@ async fn run(arguments: Arguments) -> Outcome<()> {
 }
 
 /// Each target gets a process of its own, because the resources of its clients are measured too.
-fn run_both(arguments: &Arguments, seed: u64) -> Outcome<()> {
+fn run_all(arguments: &Arguments, seed: u64) -> Outcome<()> {
     let minutes = format!("--minutes={}", arguments.minutes);
     let seed = format!("--seed={seed}");
     let start = |target: Target| {
@@ -110,7 +114,7 @@ fn run_both(arguments: &Arguments, seed: u64) -> Outcome<()> {
         )
     };
     let mut has_passed = true;
-    for mut process in [start(Target::Node)?, start(Target::Shards)?] {
+    for mut process in [start(Target::Node)?, start(Target::Shards)?, start(Target::Host)?] {
         has_passed &= process.wait()?.success();
     }
     if has_passed { Ok(()) } else { Err(format!("repeat it with {minutes} {seed}").into()) }
@@ -130,6 +134,7 @@ impl fmt::Display for Target {
         f.write_str(match self {
             Self::Node => "node",
             Self::Shards => "shards",
+            Self::Host => "host",
         })
     }
 }

@@ -11,7 +11,6 @@ use quorate::NodeId;
 use quorate_core::SplitMix64;
 use quorate_shards::RangeId;
 
-use crate::client::Client;
 use crate::cluster::{Cluster, SURVIVOR, VETERAN};
 use crate::faults::{Fault, Injector};
 use crate::flatness::{Series, Trend};
@@ -66,11 +65,11 @@ impl Run {
         let mut cluster = Cluster::found(site.clone())?;
         cluster.await_health().await?;
         let addresses = cluster.client_addresses(&cluster.members());
-        let plan = Plan { addresses, first_long_key: 0 };
+        let plan = Plan { addresses, tallies: cluster.tally_addresses(), first_long_key: 0 };
         let lasting = cluster.client_addresses(&[SURVIVOR, VETERAN]);
         Ok(Self {
             cluster,
-            truncations: Truncations::new(site.data(SURVIVOR)),
+            truncations: Truncations::new(site.raft_directories(SURVIVOR).remove(0)),
             load: Arc::new(Load::new(site, &lasting, plan)?),
             random: SplitMix64::new(seed),
             began: Instant::now(),
@@ -82,7 +81,7 @@ impl Run {
 
     async fn all_phases(&mut self, length: Duration) -> Outcome<Vec<Series>> {
         self.warm_up().await?;
-        if self.cluster.site.target == Target::Shards {
+        if self.load.resident.shards().is_some() {
             self.fill_request_tables(CLIENT_MEMORY.min(length / 4)).await?;
         }
         self.upkeep = Upkeep::default();
@@ -106,7 +105,7 @@ impl Run {
     /// Writes at full speed until the logs have their lasting size.
     async fn warm_up(&mut self) -> Outcome<()> {
         let began = Instant::now();
-        let mut others = Truncations::new(self.cluster.site.data(VETERAN));
+        let mut others = Truncations::new(self.cluster.site.raft_directories(VETERAN).remove(0));
         while self.truncations.update()?.min(others.update()?) < WARM_UP_TRUNCATIONS {
             if began.elapsed() > WARM_UP_MAX {
                 return Err(format!("the logs were not truncated within {WARM_UP_MAX:?}").into());
@@ -120,7 +119,7 @@ impl Run {
     /// Lets clients come and go at their later rate, until the ranges begin to forget them.
     async fn fill_request_tables(&mut self, length: Duration) -> Outcome<()> {
         let began = Instant::now();
-        let faults = Fault::round(Target::Shards).into_iter().cycle();
+        let faults = Fault::round(self.cluster.site.target).into_iter().cycle();
         for fault in faults.take_while(|_| began.elapsed() < length) {
             self.inject(fault).await?;
         }
@@ -162,7 +161,7 @@ impl Run {
         checkpoint::run(&mut self.cluster, &self.load).await?;
         let before = self.truncations.count();
         self.upkeep.truncations += self.truncations.update()? - before;
-        let Client::Shards(client) = &self.load.resident else { return Ok(()) };
+        let Some(client) = self.load.resident.shards() else { return Ok(()) };
         let list = async |_: &Cluster| Ok(client.ranges().await?);
         for range in self.cluster.retry("the list of ranges", list).await? {
             let nodes = BTreeSet::from_iter(range.nodes);
@@ -189,7 +188,10 @@ impl Run {
         for fault in Fault::round(target).into_iter().chain([Fault::KillAll]) {
             events.push((fault.to_string(), self.faults.get(&fault).copied().unwrap_or(0)));
         }
-        if target == Target::Shards {
+        if target == Target::Host {
+            events.push(("increments of the tally".to_owned(), counts.increments));
+        }
+        if self.load.resident.shards().is_some() {
             events.push(("splits".to_owned(), self.upkeep.splits));
             events.push(("moved replicas".to_owned(), self.upkeep.moves));
         }

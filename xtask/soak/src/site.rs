@@ -1,16 +1,17 @@
 //! The files and ports of a cluster: directories, settings, certificates and logs.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, io};
 
 use quorate::{ClientConfig, NodeId, Right, TlsConfig};
 use quorate_harness::Process;
 
+use crate::member::{NODE_PART, SHARDS_PART, TALLY_EXTENSION};
 use crate::process;
 use crate::{Outcome, Target};
 
@@ -25,6 +26,7 @@ pub(crate) struct Site {
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(crate) struct Addresses {
     pub(crate) peers: SocketAddr,
+    /// A host serves its tally here, and its other clients on the port of its peers.
     pub(crate) clients: SocketAddr,
 }
 
@@ -45,33 +47,58 @@ impl Site {
         members: &BTreeMap<NodeId, Addresses>,
         founders: &[NodeId],
     ) -> Outcome<PathBuf> {
-        let founders = Vec::from_iter(founders.iter().map(|founder| founder.0));
-        let mut text = format!("node = {}\nfounders = {founders:?}\n", node.0);
-        writeln!(text, "data = {:?}", self.data(node))?;
-        writeln!(text, "client_address = \"{}\"\n\n[peers]", members[&node].clients)?;
+        let path = self.root.join(format!("{node}.toml"));
+        let clients = members[&node].clients;
+        let mut text = format!("node = {}\ndata = {:?}\n", node.0, self.data(node));
+        if self.target == Target::Host {
+            writeln!(text, "bootstrap = {}", !founders.is_empty())?;
+            fs::write(path.with_extension(TALLY_EXTENSION), clients.to_string())?;
+        } else {
+            let founders = Vec::from_iter(founders.iter().map(|founder| founder.0));
+            writeln!(text, "founders = {founders:?}\nclient_address = \"{clients}\"")?;
+        }
+
+        writeln!(text, "\n[peers]")?;
         for (member, addresses) in members {
             writeln!(text, "{} = \"{}\"", member.0, addresses.peers)?;
         }
         if let Some(tls) = self.tls(&node.to_string()) {
-            issue_certificates(node, &self.certificates())?;
-            writeln!(text, "\n[tls]\ndomain = {:?}", tls.domain)?;
-            writeln!(text, "authorities = {:?}", tls.authorities)?;
-            writeln!(text, "certificate = {:?}\nkey = {:?}", tls.certificate, tls.key)?;
+            let mut command = tool()?;
+            command.args(["certs", "--domain", DOMAIN, "--nodes", &node.0.to_string(), "--out"]);
+            succeed(command.arg(self.certificates()))?;
+            text += &table_of(&tls);
         }
-        let path = self.root.join(format!("{node}.toml"));
         fs::write(&path, text)?;
         Ok(path)
     }
 
-    /// Starts the process of `node`, which appends to the log of its earlier ones.
+    /// Starts the process of `node`, which appends to the output of its earlier ones.
     pub(crate) fn start(&self, node: NodeId, settings: &Path) -> Outcome<Process> {
         let log = File::options().create(true).append(true).open(self.log(node))?;
         Ok(process::start(&[&self.target.to_string(), &"--member", &settings], log.into())?)
     }
 
+    /// Runs the `quorate` tool as an administrator of the cluster at `addresses`.
+    pub(crate) async fn operate(
+        &self,
+        addresses: &[SocketAddr],
+        arguments: &[&str],
+    ) -> Outcome<()> {
+        let addresses = Vec::from_iter(addresses.iter().map(SocketAddr::to_string));
+        let tls = self.tls(&Right::Admin.to_string()).as_ref().map(table_of).unwrap_or_default();
+        let settings = self.root.join("client.toml");
+        fs::write(&settings, format!("addresses = {addresses:?}\n{tls}"))?;
+
+        let mut command = tool()?;
+        command.args(arguments).arg("--config").arg(settings);
+        tokio::task::spawn_blocking(move || succeed(&mut command)).await?
+    }
+
+    /// Returns the settings of a client. On hosts, it calls the `Node`.
     pub(crate) fn client_config(&self, right: Right, addresses: &[SocketAddr]) -> ClientConfig {
         let mut config = ClientConfig::new(addresses);
         config.tls = self.tls(&right.to_string());
+        config.part = (self.target == Target::Host).then(|| NODE_PART.to_owned());
         config
     }
 
@@ -79,7 +106,21 @@ impl Site {
         self.root.join("data").join(node.to_string())
     }
 
-    pub(crate) fn log(&self, node: NodeId) -> PathBuf {
+    /// Returns the directories of `node` that have a Raft log. The first log is truncated last.
+    pub(crate) fn raft_directories(&self, node: NodeId) -> Vec<PathBuf> {
+        let data = self.data(node);
+        match self.target {
+            Target::Node | Target::Shards => vec![data],
+            Target::Host => vec![data.join(SHARDS_PART), data.join(NODE_PART)],
+        }
+    }
+
+    /// Returns what the processes of `node` have printed.
+    pub(crate) fn output(&self, node: NodeId) -> io::Result<Vec<u8>> {
+        fs::read(self.log(node))
+    }
+
+    fn log(&self, node: NodeId) -> PathBuf {
         self.root.join(format!("{node}.log"))
     }
 
@@ -92,21 +133,41 @@ impl Site {
         let certificate = file(&format!("{holder}.pem"));
         let key = file(&format!("{holder}.key"));
         let tls = TlsConfig::new(DOMAIN, file("ca.pem"), certificate, key);
-        (self.target == Target::Node).then_some(tls)
+        (self.target != Target::Shards).then_some(tls)
     }
 }
 
-/// Issues the missing certificates of `node` and of the clients, as an operator does.
-fn issue_certificates(node: NodeId, directory: &Path) -> Outcome<()> {
+/// Returns the segments of the log in `directory`, in no order.
+pub(crate) fn segments_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut segments = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "wal") {
+            segments.push(path);
+        }
+    }
+    Ok(segments)
+}
+
+fn table_of(TlsConfig { domain, authorities, certificate, key, .. }: &TlsConfig) -> String {
+    format!(
+        "\n[tls]\ndomain = {domain:?}\nauthorities = {authorities:?}\n\
+         certificate = {certificate:?}\nkey = {key:?}\n"
+    )
+}
+
+fn tool() -> io::Result<Command> {
     // This program is in the folder `examples`, which is beside that one.
-    let program = env::current_exe()?.with_file_name("../quorate");
-    let mut command = Command::new(&program);
-    command.args(["certs", "--domain", DOMAIN, "--nodes", &node.0.to_string(), "--out"]);
-    let output = command.arg(directory).output().map_err(|error| {
-        format!("cannot run {}, which `cargo xtask soak` builds: {error}", program.display())
+    Ok(Command::new(env::current_exe()?.with_file_name("../quorate")))
+}
+
+fn succeed(command: &mut Command) -> Outcome<()> {
+    let output = command.output().map_err(|error| {
+        format!("cannot run the `quorate` tool, which `cargo xtask soak` builds: {error}")
     })?;
     if !output.status.success() {
-        return Err(format!("quorate certs: {}", String::from_utf8_lossy(&output.stderr)).into());
+        let printed = [output.stdout, output.stderr].concat();
+        return Err(format!("the tool has failed: {}", String::from_utf8_lossy(&printed)).into());
     }
     Ok(())
 }

@@ -1,6 +1,5 @@
 //! Measures the resources of the processes and directories that last for the whole run.
 
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -8,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, SURVIVOR, VETERAN};
 use crate::flatness::{Resource, Series};
+use crate::site::segments_in;
 use crate::{Outcome, heap};
 
 /// Takes one sample of each series in a second.
@@ -26,7 +26,7 @@ struct Gauge {
 /// Counts how often a node has deleted the oldest file of its log.
 pub(crate) struct Truncations {
     directory: PathBuf,
-    oldest: Option<OsString>,
+    oldest: Option<PathBuf>,
     count: u64,
 }
 
@@ -83,14 +83,7 @@ impl Truncations {
 
     /// Returns the count. Several truncations between two calls count as one.
     pub(crate) fn update(&mut self) -> io::Result<u64> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.directory)? {
-            let path = entry?.path();
-            if path.extension().is_some_and(|extension| extension == "wal") {
-                names.push(path.into_os_string());
-            }
-        }
-        let oldest = names.into_iter().min();
+        let oldest = segments_in(&self.directory)?.into_iter().min();
         if self.oldest.is_some() && oldest != self.oldest {
             self.count += 1;
         }
