@@ -18,7 +18,7 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 28] = [
+pub const NAMES: [&str; 29] = [
     "node",
     "kv",
     "raft",
@@ -28,6 +28,7 @@ pub const NAMES: [&str; 28] = [
     "crdt",
     "host",
     "membership",
+    "object-store",
     "partitioning",
     "pool",
     "postgres",
@@ -127,6 +128,16 @@ fn is_chosen(mutant: &Mutant, choice: Choice<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_mistake_belongs_to_a_family() {
+        let tree = Tree::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
+        for mutant in list::read(&tree).unwrap() {
+            let has_it =
+                |name| is_chosen(&mutant, Choice { family: Some(name), ..Choice::default() });
+            assert!(NAMES.into_iter().any(has_it), "{}", mutant.dir);
+        }
+    }
 
     #[test]
     fn mistakes_are_selected_by_crate_and_name() {

@@ -185,8 +185,9 @@ impl Outside {
             let (is_good, output) =
                 shell::shown(command.env("DATABASE_URL", server.url("postgres")))
                     .map_err(|error| format!("cargo cannot be started: {error}"))?;
-            let expected =
-                format!("trip {run}: undone because of \"card declined\"\nevent {run}: created\n");
+            let expected = format!(
+                "trip {run}: the step card was refused: card declined\nevent {run}: created\n"
+            );
             if !is_good || output != expected {
                 return Err(format!("run {run} of the program for PostgreSQL printed {output:?}"));
             }
