@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorate_clocks::{
     HybridClock, Instant, ManualSource, NodeId, ObserveError, Sample, SkewMonitor, Stamp,
-    SystemSource, TimeSource as _, Verdict, Wall,
+    TimeSource as _, Verdict, Wall,
 };
 
 struct Node {
@@ -91,8 +91,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 /// Stamps one message and its effect.
 fn stamp_a_message() -> Result<(), Box<dyn Error>> {
     // book: hybrid-clock
-    let sender = HybridClock::builder(SystemSource::default()).build()?;
-    let receiver = HybridClock::builder(SystemSource::default()).build()?;
+    let sender = HybridClock::default();
+    let receiver = HybridClock::default();
 
     // Send the stamp with the message.
     let sent = sender.now()?;

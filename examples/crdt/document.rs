@@ -41,8 +41,8 @@ fn main() {
 /// Shows the rule of each set in a map, on a set alone.
 fn merge_one_set() {
     // book: crdt-sets
-    let mut phone = OrSet::new(ReplicaId(1));
-    let mut laptop = OrSet::new(ReplicaId(2));
+    let mut phone = OrSet::default();
+    let mut laptop = OrSet::default();
     phone.add("eggs");
     laptop.merge(&phone);
 

@@ -49,8 +49,8 @@ fn main() -> Result<(), DecodeError> {
 /// Merges two counters in one process.
 fn merge_twice() {
     // book: crdt-counters
-    let mut berlin = GCounter::new(ReplicaId(1));
-    let mut oslo = GCounter::new(ReplicaId(2));
+    let mut berlin = GCounter::default();
+    let mut oslo = GCounter::default();
     berlin.add(30);
     oslo.add(20);
 

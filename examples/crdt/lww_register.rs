@@ -12,7 +12,8 @@ use quorate_clocks::{HybridClock, ManualSource, Wall};
 use quorate_crdt::{Crdt as _, LwwRegister, ReplicaId};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    // book: crdt-registers
+    set_on_the_wall_clock();
+
     // The wall clock of the phone is 100 ms slow. Both stand still, so each run is the same.
     let phone_clock = HybridClock::builder(ManualSource::new(Wall(NOW - 100_000_000))).build()?;
     let laptop_clock = HybridClock::builder(ManualSource::new(Wall(NOW))).build()?;
@@ -30,7 +31,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     assert!(phone.apply(for_phone));
     assert!(laptop.apply(for_laptop));
     expect_theme("light", &phone, &laptop);
-    // book: end
 
     println!("the phone sets the theme to blue");
     let refused = phone.write("blue", phone_clock.now()?);
@@ -44,6 +44,23 @@ fn main() -> Result<(), Box<dyn Error>> {
     laptop.merge(&phone);
     expect_theme("blue", &phone, &laptop);
     Ok(())
+}
+
+/// Changes a setting at two devices, with the time of this machine.
+fn set_on_the_wall_clock() {
+    // book: crdt-registers
+    let mut phone = LwwRegister::default();
+    let mut laptop = LwwRegister::default();
+
+    // Both are offline.
+    phone.set_now("dark");
+    laptop.set_now("light");
+
+    // Both keep the write with the later timestamp.
+    phone.merge(&laptop);
+    laptop.merge(&phone);
+    assert_eq!(phone.value(), laptop.value());
+    // book: end
 }
 
 fn expect_theme(theme: &'static str, phone: &Theme, laptop: &Theme) {

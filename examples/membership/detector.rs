@@ -7,10 +7,12 @@
 use std::time::Duration;
 
 use quorate_core::SplitMix64;
-use quorate_membership::{ConfigError, Exponential, FailureDetector, Instant, PhiAccrual};
+use quorate_membership::{
+    ConfigError, Exponential, FailureDetector, Instant, PhiAccrual, PhiDetector,
+};
 
 fn main() -> Result<(), ConfigError> {
-    miss_heartbeats()?;
+    watch_one_peer();
 
     let phi =
         PhiAccrual { acceptable_pause: Duration::ZERO, max_samples: 100, ..PhiAccrual::default() };
@@ -20,20 +22,19 @@ fn main() -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Watches one peer with the default settings.
-fn miss_heartbeats() -> Result<(), ConfigError> {
+/// Watches one peer with the default settings, on the system clock.
+fn watch_one_peer() {
     // book: failure-detector
-    let mut peer = FailureDetector::phi(PhiAccrual::default())?;
-    let mut now = Instant::default();
-    for _ in 0..10 {
-        now = now + Duration::from_secs(1);
-        // Any message from the peer may count as a heartbeat.
-        peer.heartbeat(now);
+    let mut peer = PhiDetector::default();
+
+    // Any message from the peer may count as a heartbeat.
+    peer.heartbeat();
+
+    // Phi rises for as long as the peer is silent.
+    if peer.phi() > 8.0 {
+        println!("the peer is suspect");
     }
-    assert!(peer.is_available(now + Duration::from_secs(2)));
-    assert!(!peer.is_available(now + Duration::from_secs(10)));
     // book: end
-    Ok(())
 }
 
 fn watch(name: &str, mut peer: FailureDetector) {

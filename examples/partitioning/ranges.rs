@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use quorate_partitioning::quorate_core::Instant;
 use quorate_partitioning::{
-    Advice, KeyRange, Lookup, NodeId, RangeId, RangeMap, RouteCache, RouteConfig, RouteRefusal,
-    Split, SplitConfig, SplitDecider,
+    Advice, Lookup, NamedRangeMap, NodeId, RangeId, RangeMap, RouteCache, RouteConfig,
+    RouteRefusal, Split, SplitConfig, SplitDecider,
 };
 
 /// Reads a key as a client does. Returns the number of requests that this took.
@@ -35,7 +35,7 @@ fn request(routes: &mut RouteCache, ranges: &RangeMap, now: Instant, key: &str) 
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    split_and_scan()?;
+    assign_ranges()?;
 
     let nodes = [NodeId(1), NodeId(2), NodeId(3)];
     let mut ranges = RangeMap::new(RangeId(1), nodes.into_iter().collect());
@@ -76,18 +76,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Splits a range at a given key, and finds the ranges of a scan.
-fn split_and_scan() -> Result<(), Box<dyn Error>> {
+/// Gives two servers a range of keys each.
+fn assign_ranges() -> Result<(), Box<dyn Error>> {
     // book: key-range-partitions
-    let mut ranges = RangeMap::new(RangeId(1), vec![NodeId(1)].into());
+    let mut ranges = NamedRangeMap::new();
+    ranges.assign("", ["db-a"])?;
 
-    // The keys from "m" on become range 2. Once its data is copied, n2 owns it.
-    ranges.split(RangeId(1), b"m", RangeId(2))?;
-    ranges.set_nodes(RangeId(2), vec![NodeId(2)].into())?;
-    assert_eq!(ranges.locate(b"otto").nodes[0], NodeId(2));
-
-    let names = KeyRange::new("anna", "bert");
-    assert_eq!(ranges.scan(&names).count(), 1);
+    // The keys from "m" on become a range. Once their data is copied, db-b owns them.
+    ranges.assign("m", ["db-b"])?;
+    assert_eq!(ranges.get("anna"), Some("db-a"));
+    assert_eq!(ranges.get("otto"), Some("db-b"));
     // book: end
     Ok(())
 }

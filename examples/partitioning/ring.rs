@@ -7,12 +7,13 @@
 
 use std::error::Error;
 
-use quorate_partitioning::{Node, NodeId, Placement as _, Ring};
+use quorate_partitioning::{HashRing, Node, NodeId, Placement as _, Ring};
 
 const REPLICAS: usize = 3;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    // book: consistent-hashing
+    choose_a_cache();
+
     // Nine nodes in three zones. Every process that knows the nodes computes the same ring.
     let node = |id: u32| Node::new(u64::from(id)).in_zone(id % 3);
     let ring = Ring::hashed(160).nodes((1..=9).map(node)).build()?;
@@ -28,7 +29,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     let moves: Vec<_> = ring.diff(&larger, REPLICAS).collect();
     let first = moves.first().ok_or("no range moves to the new node")?;
     println!("n10 copies {} ranges, such as {first}", moves.len());
-    // book: end
     let fetched: u128 =
         moves.iter().filter(|it| it.to == NodeId(10)).map(|it| it.range.len()).sum();
     let thousandths = (fetched * 1_000 / REPLICAS as u128) >> 64;
@@ -44,4 +44,18 @@ fn main() -> Result<(), Box<dyn Error>> {
     assert!(1 < takers.len() && !takers.contains(&NodeId(2)));
     println!("ok");
     Ok(())
+}
+
+/// Spreads keys over servers that have names.
+fn choose_a_cache() {
+    // book: consistent-hashing
+    // Every process that knows the servers computes the same ring.
+    let mut ring = HashRing::from_iter(["cache-a:6379", "cache-b:6379"]);
+    let before = ring.get("user:42").copied();
+
+    // A key moves to the new server, or stays where it is.
+    ring.add("cache-c:6379");
+    let after = ring.get("user:42").copied();
+    assert!(after == before || after == Some("cache-c:6379"));
+    // book: end
 }
