@@ -25,6 +25,7 @@ pub(super) struct Collisions {
 impl Swim {
     /// Returns both names if the local node has stopped because a member with another name has its
     /// id. The node [has left](Self::has_left) then.
+    #[doc(hidden)]
     #[must_use]
     pub const fn name_collision(&self) -> Option<&NameCollision> {
         self.collisions.fatal.as_ref()
