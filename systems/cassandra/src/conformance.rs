@@ -15,6 +15,7 @@ use crate::plan::{Conditions, Position};
 use crate::protocol::Response;
 use crate::released::convert_schema;
 use crate::schema::{Change, Column, Layout, Options, Replication, Schema, TableId, Target};
+use crate::uuid::Uuid;
 use crate::value::{Type, int, sortable};
 
 #[test]
@@ -33,6 +34,19 @@ fn a_partition_keeps_its_bytes() {
     ];
     assert_eq!(partition.to_bytes(), stored.concat());
     assert_eq!(Partition::decode(&mut stored.concat().into()), Ok(partition));
+}
+
+#[test]
+fn a_counter_keeps_its_bytes() {
+    let mut partition = Partition::default();
+    let shard = Cell { path: "n".into(), ..cell(Bytes::new()) };
+    partition.increment(&"r".into(), shard, -2, &Partition::default());
+    let stored = [
+        &b"\x01\0\x01\x01r\x01"[..],
+        b"\x01\0\0\0\0\0\0\0\x05\x05",
+        b"\x08\xff\xff\xff\xff\xff\xff\xff\xfe\x01n",
+    ];
+    assert_eq!(partition.to_bytes(), stored.concat());
 }
 
 #[test]
@@ -93,6 +107,15 @@ fn a_released_schema_keeps_its_tables_and_their_keys() {
         b"\x5f\xb8\x41\xda\x94\x56\x8b\x1e",
     ];
     assert_eq!(Vec::from_iter(migration.into_keys()), [prefix.concat()]);
+}
+
+/// `METADATA` depends on the order of the fields, and the log of Raft on their names.
+#[test]
+fn tables_keep_their_bytes() {
+    let named = rmp_serde::to_vec_named(&schema()).unwrap();
+    let digests = [&pack(&schema())[..], &named].map(|it| Uuid::digest(it).to_bytes());
+    let stored = ["74a57f44411685c4baa961bc7d9f8914", "88350cb0995d8af38f70d4aa249e3f8a"];
+    assert_eq!(digests.map(|it| format!("{it:x}")), stored);
 }
 
 #[test]

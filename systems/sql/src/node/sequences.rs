@@ -39,18 +39,15 @@ impl Node {
         attempts: &Attempts,
     ) -> Result<i128> {
         let mut counter = self.transactions.begin(Isolation::Snapshot).await?;
-        let last = match counter.get(key::sequence(id)).await? {
-            Some(stored) => stored[..].try_into().map_err(|_| Error::corrupted("sequence"))?,
-            None => [0; 8],
-        };
-        let last = u64::from_be_bytes(last);
+        let stored = counter.get(key::sequence(id)).await?;
+        let last = stored.as_deref().map_or(Ok(0), decode_number)?;
         let new_last = last.saturating_add(count as u64);
         if !column.data_type.holds(new_last.into()) {
             let message = format!("the sequence of column \"{}\" is used up", column.name);
             return Err(Code::SequenceExhausted.error(message));
         }
 
-        counter.put(key::sequence(id), new_last.to_be_bytes())?;
+        counter.put(key::sequence(id), encode_number(new_last))?;
         attempts.enlist(&mut counter);
         match counter.commit().await {
             Ok(_) => Ok(i128::from(last) + 1),
@@ -63,5 +60,26 @@ impl Node {
     }
 }
 
+const fn encode_number(last: u64) -> [u8; 8] {
+    last.to_be_bytes()
+}
+
+fn decode_number(stored: &[u8]) -> Result<u64> {
+    Ok(u64::from_be_bytes(stored.try_into().map_err(|_| Error::corrupted("sequence"))?))
+}
+
 /// After a few conflicts, an attempt holds a lock, so this limit only ends a broken loop.
 const REPEATS_MAX: u32 = 100;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_number_keeps_its_bytes() {
+        let stored = [0, 0, 0, 0, 0, 0, 1, 2];
+        assert_eq!(encode_number(258), stored);
+        assert_eq!(decode_number(&stored).unwrap(), 258);
+        assert!(decode_number(&stored[1..]).is_err());
+    }
+}
