@@ -97,7 +97,7 @@ pub(crate) enum Command {
     Restore {
         /// The file, - for the standard input, or `s3://BUCKET/DIRECTORY` for its newest backup
         file: PathBuf,
-        /// Restore although other nodes answer, and stop their cluster even if it works
+        /// Restore although other nodes answer. Without hosts, this stops their working cluster
         #[arg(long)]
         force: bool,
         #[command(flatten)]

@@ -146,7 +146,8 @@ fn names(node: &StoppedNode) -> Vec<&str> {
 }
 
 const STOP_FIRST: &str = "If its cluster works, start this host with an empty directory, and the \
-                          others rebuild it. Otherwise stop all hosts first, or pass --force";
+                          others rebuild its replicated parts. Otherwise stop all hosts first. To \
+                          replace only its own sagas or participant, pass --part and --force";
 
 /// Enough for a lookup and a slow link. A machine that is gone costs this time.
 const PROBE_WITHIN: Duration = Duration::from_secs(3);

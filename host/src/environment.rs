@@ -262,7 +262,18 @@ impl Environment {
     #[doc(hidden)]
     #[must_use]
     pub fn impairment(&self) -> Option<String> {
-        self.run()?.impairment()
+        self.foreign_directory().or_else(|| self.run()?.impairment())
+    }
+
+    /// Returns a warning if a majority of the members is from another cluster than the directory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn foreign_directory(&self) -> Option<String> {
+        let Peers { foreign, reasons, .. } = &mut *self.gate.peers.lock();
+        foreign.retain(|peer| reasons.contains_key(peer) && !self.tcp.is_connected(*peer));
+
+        let members = reasons.len() + 1;
+        (2 * foreign.len() > members).then(|| FOREIGN_DIRECTORY.to_owned())
     }
 
     #[doc(hidden)]
@@ -395,6 +406,10 @@ impl Environment {
         self.gate.peers.lock().run.clone()
     }
 }
+
+const FOREIGN_DIRECTORY: &str = "most peers belong to another cluster than this data directory: \
+                                 correct the addresses, or start on the right directory or an \
+                                 empty one";
 
 /// The topic of the warning about a full disk.
 pub(crate) const DISK_FULL: &str = "disk";

@@ -59,6 +59,8 @@ pub(crate) struct Peers {
     rejected: VecDeque<u64>,
     /// The peers whose last hello has rejected this node.
     pub(crate) rejecting: BTreeSet<NodeId>,
+    /// The peers that were found to have the directory of another cluster.
+    pub(crate) foreign: BTreeSet<NodeId>,
     /// The state of this node's data directory. `None` until the logs are open.
     pub(crate) run: Option<Arc<Run>>,
     /// Whether `supersede` is allowed: the directory was created by this start, and rollback
@@ -219,6 +221,10 @@ impl Gate for PeerGate {
 
     fn refuses_foreign_directories(&self) -> bool {
         true
+    }
+
+    fn peer_is_foreign(&self, peer: NodeId) {
+        self.peers.lock().foreign.insert(peer);
     }
 
     fn is_newcomer(&self) -> bool {

@@ -103,8 +103,9 @@ pub(crate) async fn restore(
 
     let info = Host::builder(config).restore(BufReader::new(backup), &names(node))?;
     let mut report = report("restored", info);
-    report.text +=
-        &format!("\n{id} is restored. Restore the other hosts too, and then start them all");
+    report.text += &format!(
+        "\n{id} is restored. Restore replicated parts at the other hosts too, before any starts"
+    );
     Ok(report)
 }
 

@@ -37,6 +37,8 @@ impl Replicated {
         name: &str,
         tune: impl FnOnce(&mut crate::Config),
     ) -> Result<Self, StartError> {
+        // A host that was removed while it was down must know that before it takes a write.
+        host.hear_from_peers().await;
         let opening =
             host.open_part(name, Kind { name: "replicated", members: Members::Managed }).await?;
         let mut table = opening.part().settings();
@@ -148,6 +150,8 @@ impl ReplicatedPart {
 }
 
 impl Family<Core, Service> for ReplicatedPart {
+    const ACKNOWLEDGES_ALONE: bool = true;
+
     fn describe(core: &mut Core, service: &mut Service, status: &mut PartStatus) {
         status.summary = format!("{} keys and elements", core.value().store().entries().len());
         if let Err(RequestError::NotReady { reason } | RequestError::Refused { reason }) =

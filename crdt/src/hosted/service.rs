@@ -230,9 +230,15 @@ impl Service {
     pub(super) fn check_writable(&self) -> Result<(), RequestError> {
         self.check_added()?;
         if self.is_disk_full {
-            return Err(RequestError::DiskFull);
+            // The driver reports a deleted directory as a full disk too.
+            let impairment = self.environment.impairment();
+            return Err(impairment.map_or(RequestError::DiskFull, RequestError::refused));
         }
+
         // No member would take the write.
+        if let Some(reason) = self.environment.foreign_directory() {
+            return Err(RequestError::refused(reason));
+        }
         if self.is_removed() {
             return Err(RequestError::refused(REMOVED));
         }
@@ -324,9 +330,9 @@ impl Application<Core> for Service {
     fn storage_full(&mut self, is_full: bool) {
         self.is_disk_full = is_full;
         if is_full {
+            let reason = self.environment.impairment().unwrap_or_else(|| DISK_FULL.to_owned());
             for Writer { answer, .. } in self.writers.drain(..) {
-                let reason = "the disk is full, so the change is lost if the node stops meanwhile";
-                answer(Err(RequestError::unknown(reason)));
+                answer(Err(RequestError::unknown(reason.clone())));
             }
         }
     }
@@ -335,4 +341,6 @@ impl Application<Core> for Service {
 const REMOVED: &str =
     "this node was removed: add it again with `add_member` or `quorate add`, or use a new id";
 
-const LEAVING: &str = "this host is being removed: finish that, or add it again";
+const LEAVING: &str = "this host is being removed: finish that and stop it, or add it again";
+
+const DISK_FULL: &str = "the disk is full, so the change is lost if the node stops meanwhile";

@@ -72,6 +72,11 @@ impl Context {
         all.filter(|node| !catalog.hosts.get(node).is_some_and(|entry| entry.is_removed)).collect()
     }
 
+    /// Returns whether the catalog lists this host as removed.
+    pub(super) fn is_removed(&self) -> bool {
+        self.catalog.lock().hosts.get(&self.config.node).is_some_and(|entry| entry.is_removed)
+    }
+
     /// Returns the addresses of `node`. A removed host still has them, because it may still run a
     /// part with fixed members.
     pub(super) fn addresses_of(&self, node: NodeId) -> Vec<String> {

@@ -35,12 +35,12 @@ impl Host {
     }
 
     /// Removes a host from all parts whose members can change, and then from the cluster. Returns
-    /// a line for each part. If the host runs, its CRDTs first hand over their last writes. The
-    /// sagas of a host that is down stay in its directory.
+    /// a line for each part. If the host runs, its CRDTs first hand over their last writes.
     ///
     /// # Errors
     ///
-    /// [`AdminError`] if the host runs open sagas, and as for [`add`](Self::add).
+    /// [`AdminError`] if the host runs open sagas, or if it is down and has sagas or CRDTs.
+    /// `quorate remove --force` gives these up. Also as for [`add`](Self::add).
     pub async fn remove(&self, node: NodeId) -> Result<String, AdminError> {
         let change = MemberChange::Remove { node, is_forced: false };
         self.shared.change(change, &Selection::default()).await.map_err(AdminError::failed)
@@ -91,6 +91,8 @@ impl Shared {
                 }
                 if statuses.0.get(node).is_some_and(Result::is_ok) {
                     self.ask_to_leave(*node, selection, *is_forced).await?;
+                } else if !*is_forced {
+                    self.check_sole_copies(*node, selection, &statuses)?;
                 }
             }
         }
@@ -333,6 +335,39 @@ impl Shared {
             return Err(format!("no majority would run without {node}: start or remove {silent}"));
         }
         Ok(())
+    }
+
+    /// Refuses to remove a host that is down, if it may have data that no peer has.
+    fn check_sole_copies(
+        &self,
+        node: NodeId,
+        selection: &Selection,
+        statuses: &Statuses,
+    ) -> Result<(), String> {
+        if !self.context.hosts().contains(&node) {
+            // The request is a repeat.
+            return Ok(());
+        }
+
+        let catalog = self.context.catalog.lock().clone();
+        let local = catalog.local_parts().filter(|part| part.node == node);
+        let mut names: BTreeSet<String> = local.map(|part| part.name.to_owned()).collect();
+        for Attached { part, operations } in self.attached() {
+            let own = statuses.live_part(part.node(), part.name());
+            if operations.acknowledges_alone() && own.is_ok_and(|it| it.members.contains(&node)) {
+                names.insert(part.name().to_owned());
+            }
+        }
+
+        names.retain(|name| selection.includes(name));
+        if names.is_empty() {
+            return Ok(());
+        }
+        let names = Vec::from_iter(names).join("`, `");
+        Err(format!(
+            "{node} does not answer, and may have the only copy of data in `{names}`: start it, or \
+             use force to give that data up"
+        ))
     }
 
     /// Saves the change in the catalog, and waits for the reachable hosts to copy it, because the

@@ -83,6 +83,11 @@ pub trait Operations: Send + Sync + 'static {
         ready(Ok(())).boxed()
     }
 
+    /// Returns whether a member acknowledges writes before any peer has them.
+    fn acknowledges_alone(&self) -> bool {
+        false
+    }
+
     /// Called at a host that is about to be removed. A part that acknowledges data which no peer
     /// has must stop doing so, and hand that data over. An error refuses the removal.
     fn prepare_removal(&self) -> BoxFuture<'_, Result<(), String>> {

@@ -139,6 +139,10 @@ impl Part {
         host.hosts().into_iter().filter_map(with_address).collect()
     }
 
+    pub(crate) fn is_host_removed(&self) -> bool {
+        self.0.host.is_removed()
+    }
+
     /// Returns the address of a present or removed host.
     #[must_use]
     pub fn address_of(&self, node: NodeId) -> Option<String> {

@@ -146,6 +146,9 @@ impl Shared {
 
         let mut warnings: Vec<String> = context.warnings.lock().values().cloned().collect();
         warnings.extend(context.security.warning());
+        if context.is_removed() {
+            warnings.push("this host was removed: stop it, or add it again".to_owned());
+        }
         let view = self.view();
         warnings.extend(view.why_not_established());
 

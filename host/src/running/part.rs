@@ -1,6 +1,7 @@
 //! Runs a `Running` as a part of a host, by implementing the host's `Operations` for it.
 
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -19,6 +20,9 @@ use crate::{Boot, BoxError, Config, Host, PartStatus, RequestError, Running, Sta
 /// The hooks through which a typed handle extends the [`Operations`] that all cores share.
 #[doc(hidden)]
 pub trait Family<P, A>: Send + Sync + 'static {
+    /// See [`Operations::acknowledges_alone`].
+    const ACKNOWLEDGES_ALONE: bool = false;
+
     /// Adds the handle's details to the status. Runs on the thread of the core.
     fn describe(_: &mut P, _: &mut A, _: &mut PartStatus) {}
 
@@ -63,6 +67,8 @@ impl<P, A> Family<P, A> for () {}
 struct CoreOperations<R, F> {
     running: R,
     family: F,
+    /// Whether the host was listed as removed when the hosts last changed.
+    was_removed: AtomicBool,
 }
 
 impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
@@ -105,7 +111,9 @@ impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
         opening: Opening,
         family: impl Family<P, A>,
     ) -> Result<Self, StartError> {
-        let host = opening.attach(CoreOperations { running: self.clone(), family }).await?;
+        let operations =
+            CoreOperations { running: self.clone(), family, was_removed: AtomicBool::new(false) };
+        let host = opening.attach(operations).await?;
         Ok(Self { host: Some(host), ..self })
     }
 }
@@ -239,6 +247,10 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
         self.family.change(change)
     }
 
+    fn acknowledges_alone(&self) -> bool {
+        F::ACKNOWLEDGES_ALONE
+    }
+
     fn prepare_removal(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
             self.running.at_once(F::prepare_removal).await.map_err(|error| error.to_string())??;
@@ -252,6 +264,14 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
 
     fn handle_new_hosts(&self) {
         self.family.handle_new_hosts();
+
+        // A host that has restarted since its removal, or was down then, has no request to leave.
+        let is_removed = self.running.environment().part().is_some_and(Part::is_host_removed);
+        match (self.was_removed.swap(is_removed, Ordering::Relaxed), is_removed) {
+            (false, true) => drop(self.running.at_once(F::prepare_removal)),
+            (true, false) => drop(self.running.at_once(F::cancel_removal)),
+            _ => {}
+        }
     }
 
     fn capture(&self) -> BoxFuture<'_, Result<Capture, String>> {

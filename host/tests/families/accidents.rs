@@ -82,6 +82,29 @@ fn an_old_copy_is_set_aside_and_rebuilt() {
 }
 
 #[test]
+fn a_part_with_the_directory_of_another_cluster_takes_no_write() {
+    let other = World::new(31);
+    let _others = bootstrap(&other);
+    let world = World::new(32);
+    let [first, _second, _third] = bootstrap(&world);
+
+    let names = ["store", "carts"];
+    world.lose(3, &names);
+    for part in names {
+        for (name, bytes) in files_of(&other.disk(3, part)) {
+            world.disk(3, part).install(&name, &bytes);
+        }
+    }
+    let third = Service::start(&world, config(3));
+    world.pass(10);
+
+    assert_eq!(unready_parts(&world, &third), ["carts", "store"]);
+    assert_has(world.time.run(third.cart().write(|_| ())).unwrap_err(), "another cluster");
+    assert!(world.time.run(third.store.put("key", "value", Copies::One)).is_err());
+    world.time.run(first.cart().write(|cart| cart.add(2))).unwrap();
+}
+
+#[test]
 fn a_part_without_its_quorum_or_without_room_is_not_ready() {
     let world = World::new(4);
     let [first, _second, _third] = bootstrap(&world);

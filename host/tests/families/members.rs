@@ -6,10 +6,12 @@ use futures::FutureExt as _;
 use futures::future::{join, select};
 use quorate_core::Timer as _;
 use quorate_crdt::OrSet;
+use quorate_crdt::hosted::Replicated;
 use quorate_host::NodeId;
+use quorate_transactions::saga::SagaId;
 
 use super::{Service, assert_has, bootstrap};
-use crate::world::{World, config, config_among};
+use crate::world::{World, config, config_among, first_config};
 
 #[test]
 fn a_new_host_has_no_values_until_it_is_added() {
@@ -97,7 +99,48 @@ fn all_kinds_follow_an_added_and_a_removed_host() {
 
     world.crash(3);
     world.pass(30);
-    assert_has(world.time.run(first.host.remove(NodeId(3))).unwrap_err(), "the only copy");
+    let refusal = world.time.run(first.host.remove(NodeId(3))).unwrap_err();
+    assert_has(refusal, "the only copy of data in `carts`, `sagas`");
+}
+
+#[test]
+fn a_removed_host_takes_no_work_after_a_restart() {
+    let world = World::new(15);
+    let [first, _second, _third] = bootstrap(&world);
+    world.time.run(first.host.remove(NodeId(3))).unwrap();
+    let assert_refuses = |removed: &Service| {
+        assert_has(world.time.run(removed.cart().write(|_| ())).unwrap_err(), "removed");
+        let submitted = world.time.run(removed.sagas.submit(SagaId(9), "trip", ""));
+        assert_has(submitted.unwrap_err(), "removed");
+        assert_has(world.time.run(removed.host.status()), "this host was removed");
+    };
+
+    // Without its own files, it learns of the removal from its peers.
+    world.lose(3, &["_host", "carts"]);
+    assert_refuses(&Service::start(&world, config(3)));
+
+    for id in [1, 2, 3] {
+        world.crash(id);
+    }
+    assert_refuses(&Service::start(&world, config(3)));
+}
+
+#[test]
+fn a_host_that_was_removed_while_down_takes_no_write() {
+    let world = World::new(16);
+    let open = |config| {
+        let host = world.start(config);
+        (world.time.run(Replicated::on(&host, "carts")).unwrap(), host)
+    };
+    let [(carts, first), _second, _third] = [1, 2, 3].map(|id| open(first_config(id)));
+    world.pass(10);
+    world.crash(3);
+    world.time.run(carts.remove_member(NodeId(3))).unwrap();
+    world.pass(3);
+    world.time.run(first.remove(NodeId(3))).unwrap();
+
+    let cart = open(config(3)).0.value::<OrSet<u8>>("cart");
+    assert_has(world.time.run(cart.write(|cart| cart.add(1))).unwrap_err(), "removed");
 }
 
 #[test]

@@ -182,6 +182,10 @@ impl Shared {
 
     fn report_failed_dial(&self, peer: NodeId, address: &str, all: &AddressText, end: &End) {
         let Some(gate) = &self.gate else { return };
+        if matches!(end, End::ForeignDirectory) {
+            gate.peer_is_foreign(peer);
+        }
+
         let mut cause = match end {
             // The node that is starting dials as soon as it is ready.
             End::Starting => return,

@@ -48,4 +48,9 @@ pub trait Gate: Debug + Send + Sync + 'static {
     fn peer_went_back(&self, peer: NodeId, address: &str, cause: &dyn Display) {
         self.dial_failed(peer, address, cause);
     }
+
+    /// Handles the report that `peer` and this node have the directories of different clusters.
+    /// [`dial_failed`](Self::dial_failed) follows.
+    #[doc(hidden)]
+    fn peer_is_foreign(&self, _peer: NodeId) {}
 }

@@ -129,8 +129,8 @@ impl AdminClient {
     }
 }
 
-const SEVERAL_CLUSTERS: &str = "the addresses and `identity` belong to several clusters: ask each \
-                                address for its status, and name those of one";
+const SEVERAL_CLUSTERS: &str = "the addresses belong to several clusters, or to another than \
+                                `identity`: ask each for its status, and name those of one";
 
 /// The extra time that the called host may need to collect the statuses of its peers.
 const COLLECT_WITHIN: Duration = Duration::from_secs(20);

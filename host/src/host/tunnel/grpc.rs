@@ -42,10 +42,12 @@ impl Host {
     /// Returns a service through which peers, clients and the `quorate` tool reach this host on
     /// your gRPC port. The host's address then has the form `grpc://shop-2:50051`.
     ///
-    /// Each connection is one endless call, with TLS inside it. Stop the host before a graceful
-    /// shutdown of the server, which would wait for these calls. Proxies must not limit their
-    /// duration or size. The traffic passes through the server's runtime, so handlers that block it
-    /// delay heartbeats.
+    /// Each connection is one endless call, with TLS inside it. Proxies must not limit its duration
+    /// or size. The traffic passes through the server's runtime, so handlers that block it delay
+    /// heartbeats.
+    ///
+    /// A graceful shutdown of the server waits for these calls, so stop the host first. It also
+    /// waits for each client to answer, so turn on keepalive, or a frozen peer delays it forever.
     ///
     /// # Errors
     ///
@@ -59,7 +61,9 @@ impl Host {
     ///     host: &quorate_host::Host,
     ///     terminated: impl Future<Output = ()>,
     /// ) -> Result<(), Box<dyn std::error::Error>> {
-    ///     let server = tonic::transport::Server::builder().add_service(host.grpc_service()?);
+    ///     let server = tonic::transport::Server::builder()
+    ///         .http2_keepalive_interval(Some(std::time::Duration::from_secs(5)))
+    ///         .add_service(host.grpc_service()?);
     ///     let shutdown = async {
     ///         terminated.await;
     ///         host.stop().await;

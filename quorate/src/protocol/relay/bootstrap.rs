@@ -174,7 +174,8 @@ impl Relay {
         }
         Some(format!(
             "{} lack their logs, so no leader can be elected: bring their directories back, or \
-             stop all nodes, and run `quorate recover` at the one with the newest data",
+             stop all nodes, and run `quorate recover` at the one with the newest data; with \
+             hosts, name it in `--from` at each host",
             without_log.join(", ")
         ))
     }
