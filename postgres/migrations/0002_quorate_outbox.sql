@@ -24,7 +24,9 @@ create table if not exists "quorate".lineage (
     -- The transaction that has written this row. A restore from a dump writes it in another one.
     written_by bigint not null default txid_current(),
     -- The system identifier, the timeline and the database.
-    server text
+    server text,
+    -- When a restore was noticed, or the schema was created. Older open sagas get parked.
+    began_at timestamptz
 );
 -- A row from before this migration shows such a restore.
 update "quorate".lineage set written_by = 0;

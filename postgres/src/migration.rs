@@ -12,6 +12,7 @@ use crate::call::lock_number;
 use crate::error::sqlstate;
 use crate::events::event;
 use crate::pool::IS_READ_ONLY;
+use crate::saga::restored;
 use crate::{Config, Error};
 
 /// Returns the SQL of all migrations for `schema`, oldest first, for your own migration tool.
@@ -153,20 +154,24 @@ impl Catalog {
         if !is_read_only {
             // A dump of only the schema lacks the single rows of `numbering` and `lineage`.
             sqlx::query(self.sql(SEED)).execute(&mut *tx).await?;
-            self.park_restored_sagas(tx).await?;
+            self.check_for_restore(tx, found == 0).await?;
         }
         Ok(())
     }
 
-    /// Parks all open sagas, once after each restore from a dump. They may have ended since then.
-    async fn park_restored_sagas(&self, tx: &mut PgConnection) -> sqlx::Result<()> {
+    /// Parks the open sagas after a restore. In a new schema, prepares to detect a later one.
+    async fn check_for_restore(&self, tx: &mut PgConnection, is_new: bool) -> sqlx::Result<()> {
         // The table `lineage` comes with the first addition.
         if self.addition_count == 0 {
             return Ok(());
         }
-        let parked = sqlx::query(self.sql(PARK_RESTORED)).execute(tx).await?.rows_affected();
-        if parked > 0 {
-            event!(warn, "sagas parked after a restore", count = parked);
+        if is_new {
+            return sqlx::query(self.sql(restored::NOTE_CREATION)).execute(tx).await.map(drop);
+        }
+
+        let noted = sqlx::query(self.sql(restored::NOTE_RESTORE)).execute(&mut *tx).await?;
+        if noted.rows_affected() > 0 {
+            restored::report(&sqlx::query(self.sql(restored::PARK)).execute(tx).await?);
         }
         Ok(())
     }
@@ -294,15 +299,3 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 const UNDEFINED_TABLE: &str = "42P01";
 const DUPLICATE_STATEMENT: &str = "42P05";
 const DUPLICATE_TABLE: &str = "42P07";
-
-/// `outbox/lineage.rs` explains the detection. The server `restored` passes it on to the relays.
-const PARK_RESTORED: &str = "
-    with restored as (
-        update {schema}.lineage set server = 'restored', written_by = default
-        where xmin::text::bigint <> written_by % 4294967296 returning true
-    )
-    update {schema}.saga_queue
-    set owner = null, run_at = null, token = token + 1, is_parked = true,
-        last_error = 'the database was restored: compare the saga with its services, and then '
-            || 'retry, cancel or abandon it'
-    where exists (select from restored)";

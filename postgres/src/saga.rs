@@ -24,8 +24,8 @@
 //!
 //! # Failovers and restores
 //!
-//! After the restore of a dump, the first replica that starts parks all open sagas, because they
-//! may have been compensated since. Other losses look like an ordinary failover, and park nothing.
+//! After the restore of a dump, the replicas park its open sagas, because they may have been
+//! compensated since. Other losses look like an ordinary failover, and park nothing.
 //!
 //! An asynchronous standby or a backup lacks the latest commits. A step whose result was lost runs
 //! again with the same key. If a whole saga is lost, its effects at other services remain, and a
@@ -46,6 +46,7 @@ mod held;
 mod operator;
 mod orphans;
 pub(crate) mod queue;
+pub(crate) mod restored;
 mod runner;
 mod signals;
 mod status;

@@ -99,6 +99,7 @@ async fn a_rewind_to_deleted_events_leaves_no_backlog() {
 #[tokio::test]
 async fn a_saga_is_parked_after_an_undo_whose_barrier_may_have_expired() {
     let Some(lab) = Lab::new().await else { return };
+    lab.age_schema().await;
     let airline = lab.replica(|config| config.schema = "airline".into()).await;
     let (sagas, mut steps) = sagas(&lab.database, |_| {}).await;
     let undone = Outcome::Undone("no".into());

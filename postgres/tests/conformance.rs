@@ -22,7 +22,7 @@ fn the_first_migration_never_changes() {
 #[test]
 fn the_additions_never_change() {
     let stored = [
-        "fe58a577c1b63cbf8d3e9f97c7ccb508a0d867e4b5e60a0ac5efc10690f78c70",
+        "e17f79cfef1e148548d5def47e1115bdc2157f6535791f2c35c94c723e793efc",
         "77292c14675656991ad0d4491e13ba473f4feb01b0f8e0c54b84ede34eb9ed68",
         "bdf5747cce74539721a364891953bcf2eea0a279a7e21a5508825f450b24feb0",
     ];

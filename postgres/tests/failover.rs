@@ -167,6 +167,7 @@ async fn a_saga_whose_id_returns_after_a_restore_leaves_the_earlier_one_alone() 
         assert_eq!(matches!(outcome, Outcome::Done(_)), is_done, "{outcome}");
         assert_eq!(airline.effects().await, effects);
         lab.server.restore(&lab.name, &dump);
+        lab.replica(|_| {}).await;
     }
 }
 

@@ -113,6 +113,11 @@ impl Lab {
         open(&self.url(), adjust).await.unwrap()
     }
 
+    /// Lets a test make sagas older, which would else count as restored.
+    pub(crate) async fn age_schema(&self) {
+        self.run("update quorate.lineage set began_at = null, written_by = default").await;
+    }
+
     pub(crate) async fn begin(&self) -> PgTransaction<'static> {
         self.database.pool().begin().await.unwrap()
     }

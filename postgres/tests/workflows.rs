@@ -76,6 +76,44 @@ async fn a_restored_saga_is_parked_once_and_keeps_its_signal() {
 }
 
 #[tokio::test]
+async fn a_restore_under_a_running_replica_parks_its_sagas_once() {
+    let Some(stage) = Stage::new().await else { return };
+    let sagas = stage.start(functions(&Services::default(), trip)).await;
+    let saga = sagas.submit("trip", "1", FOREVER).await.unwrap();
+    stage.lab.until("select state, step from quorate.open_sagas", "waiting|signal ok").await;
+    let dump = stage.lab.server.dump(&stage.lab.name, &["--clean"]);
+    stage.lab.server.restore(&stage.lab.name, &dump);
+
+    saga.signal("ok", 2).await.unwrap();
+    stage.lab.until("select state from quorate.open_sagas", "parked").await;
+
+    let later = sagas.submit("trip", "2", FOREVER).await.unwrap();
+    later.signal("ok", 3).await.unwrap();
+    assert_eq!(result(&later).await.unwrap(), 3);
+    saga.resume(Resolution::Retry).await.unwrap();
+    assert_eq!(result(&saga).await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn a_restore_into_a_schema_that_a_replica_has_created_parks_its_sagas() {
+    let Some(stage) = Stage::new().await else { return };
+    let sagas = stage.start(functions(&Services::default(), trip)).await;
+    sagas.submit("trip", "1", FOREVER).await.unwrap();
+    stage.lab.until("select state, step from quorate.open_sagas", "waiting|signal ok").await;
+    soon(sagas.stop()).await;
+
+    // The rows of the other tables would be refused as duplicates.
+    let dump = stage.lab.server.dump(&stage.lab.name, &["--data-only", "--table=quorate.saga*"]);
+    stage.lab.run("drop schema quorate cascade").await;
+    let restored = Stage { database: stage.lab.replica(|_| {}).await, ..stage };
+    restored.lab.server.restore(&restored.lab.name, &dump);
+
+    let sagas = restored.start(functions(&Services::default(), trip)).await;
+    sagas.saga("trip", "1").signal("ok", 2).await.unwrap();
+    restored.lab.until("select state from quorate.open_sagas", "parked").await;
+}
+
+#[tokio::test]
 async fn a_start_and_a_signal_commit_with_the_transaction_of_their_caller() {
     let Some(stage) = Stage::new().await else { return };
     let sagas = stage.start(functions(&Services::default(), trip)).await;
@@ -237,6 +275,7 @@ async fn functions_name_the_migration_that_they_lack() {
 async fn an_old_saga_trusts_the_compensation_of_a_recent_step() {
     let Some(stage) = Stage::new().await else { return };
     let saga = stage.caller().await.submit("trip", "1", 0).await.unwrap();
+    stage.lab.age_schema().await;
     stage.lab.run("update quorate.sagas set submitted_at = now() - interval '1 year'").await;
     let _worker = stage.start(functions(&Services::default(), trip)).await;
     assert!(matches!(result(&saga).await, Err(Error::Failed(_))));

@@ -14,6 +14,7 @@ use sqlx::Row as _;
 
 use crate::error::sqlstate;
 use crate::link::{Link, Session};
+use crate::saga::restored::NOTE_RESTORE;
 
 /// What one relay remembers about the history of its database.
 pub(super) struct Lineage {
@@ -73,6 +74,8 @@ impl Lineage {
             }
         }
 
+        // `RECORD` erases the sign of a restore, which the sagas need too.
+        tx.query(NOTE_RESTORE).execute(tx.connection()).await?;
         tx.query(RECORD).bind(server).execute(tx.connection()).await?;
         Ok(is_new_history)
     }
@@ -90,8 +93,8 @@ const SERVER: &str = "
         (select oid from pg_database where datname = current_database()))
     from pg_control_system()";
 
-/// `written_by` is a 64-bit transaction id, and `xmin` has only its low 32 bits. A starting
-/// replica that has found a restore leaves the server `restored`.
+/// `written_by` is a 64-bit transaction id, and `xmin` has only its low 32 bits. A replica
+/// that has found a restore leaves the server `restored`.
 const COMPARE: &str = "
     select xmin::text::bigint <> written_by % 4294967296 as is_restored,
         (server <> $1 or server = 'restored') is true as has_moved,

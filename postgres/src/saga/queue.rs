@@ -48,6 +48,8 @@ pub(super) struct Loaded {
     /// The time since it was submitted.
     pub(super) age: Duration,
     pub(super) inbox: Inbox,
+    /// Whether it comes from a dump, and has not been parked for that. See `restored.rs`.
+    pub(super) is_restored: bool,
     pub(super) saga: Result<Saga, RestoreError>,
 }
 
@@ -129,6 +131,7 @@ pub(super) async fn load(
             definition,
             age: Duration::try_from_secs_f64(age.unwrap_or_default()).unwrap_or_default(),
             inbox: Inbox::from_row(&row)?,
+            is_restored: row.try_get("is_restored")?,
             saga,
         };
         sagas.insert(id, loaded);
@@ -247,10 +250,16 @@ const LOAD: &str = "
         date_part('epoch', statement_timestamp()) as wall,
         0::bigint --* + signal_count
             as signal_count,
+        false
+            --+ or exists (select from {schema}.lineage l
+            --+     where l.xmin::text::bigint <> written_by % 4294967296
+            --+         or submitted_at < began_at
+            --+         and token < (extract(epoch from began_at) * 1000000)::bigint)
+            as is_restored,
         coalesce(c.changes, '{}') as changes,
         c.count = change_count and coalesce(c.last + 1, 0) = change_count as is_complete
     from {schema}.saga_queue q left join lateral (
-        select input, date_part('epoch', statement_timestamp() - submitted_at) as age
+        select input, submitted_at, date_part('epoch', statement_timestamp() - submitted_at) as age
         from {schema}.sagas where id = q.id limit 1
     ) s on true, lateral (
         select (array_agg(change) filter (where position < 0))[1] as salt,

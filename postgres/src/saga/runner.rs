@@ -27,7 +27,7 @@ use super::attempt::Attempt;
 use super::held::Held;
 use super::queue::{self, BATCH_BYTES_MAX, Claim};
 use super::waiters::{Caller, Waiters};
-use super::{Context, SagaId, operator, orphans, signals};
+use super::{Context, SagaId, operator, orphans, restored, signals};
 use crate::Error;
 use crate::events::event;
 use crate::link::{Link, Session};
@@ -265,6 +265,11 @@ impl Runner {
         let oversized = self.claims.pop_front_if(|claim| claim.bytes > BATCH_BYTES_MAX);
         let mut rows = queue::load(tx, &ids, &self.context.rules, self.now()).await?;
         let read_at = self.now();
+
+        if rows.values().any(|row| row.is_restored) {
+            restored::park(tx).await?;
+            rows.retain(|_, row| !row.is_restored);
+        }
 
         let missing_signals = rows.iter_mut().filter_map(|(id, row)| {
             let saga = row.saga.as_mut().ok()?;
