@@ -115,12 +115,12 @@ impl OwnDirectory {
 
     /// Prepares a rolled-back directory for a rebuild, by moving its data into a subdirectory. A
     /// core that repairs rollbacks itself keeps its data, and gets a log record instead. The
-    /// storage must be closed.
+    /// storage must be closed. Returns that subdirectory, if there is one.
     pub(crate) fn set_aside(
         &mut self,
         config: &Config,
         environment: &Environment,
-    ) -> Result<(), StartError> {
+    ) -> Result<Option<PathBuf>, StartError> {
         let records = &config.rollback_records;
         if let Some(witness) = environment.rollback_witness()
             && let Some(record) = records.get(&witness).or_else(|| records.get(&config.node))
@@ -137,12 +137,10 @@ impl OwnDirectory {
             // first.
             append_to_log(&config.place(), record).map_err(failed(config))?;
             self.has_noted_rollback = true;
-            return Ok(());
+            return Ok(None);
         }
 
-        let place = self.files.set_aside(is_data).map_err(failed(config))?;
-        environment.set_warning("rebuild", Some(DataDir::rebuild_warning(&place)));
-        Ok(())
+        self.files.set_aside(is_data).map(Some).map_err(failed(config))
     }
 
     /// Returns whether the directory or one of its `SUBDIRECTORIES` once had a log that is now

@@ -360,6 +360,7 @@ impl Environment {
         self.set_warning("certificates", self.security.warning());
         let warnings = self.run().map(|run| run.warnings()).unwrap_or_default();
         self.set_warning("directory", (!warnings.is_empty()).then(|| warnings.join("; ")));
+        self.set_warning("rebuild", self.run().and_then(|run| run.rebuild_warning()));
     }
 
     pub(crate) fn save_pins(&self, directory: &Place) {

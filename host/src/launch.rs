@@ -139,8 +139,12 @@ impl<S> OpenNode<S> {
         drop(upkeep);
         drop(opened);
 
-        directory.set_aside(&config, &environment)?;
+        let set_aside = directory.set_aside(&config, &environment)?;
         let (opened, upkeep) = directory.open(&config, &environment, open)?;
+        if let Some(path) = set_aside {
+            upkeep.run().note_rebuild(path);
+        }
+
         let barrier = Barrier::new(config.place(), opened.logs.clone());
         Ok(Self { config, environment, barrier, upkeep, opened, directory })
     }

@@ -53,6 +53,10 @@ async fn an_old_copy_forms_no_majority_and_is_rebuilt_once_the_others_work() {
     until_voter(&third).await;
     assert_eq!(words(&third).await, "tea milk");
     assert!(site.path(3).join("set-aside-1/00000000000000000001.wal").exists());
+
+    until(&third, |status| status.warnings.concat().contains("set-aside-1")).await;
+    fs::remove_dir_all(site.path(3).join("set-aside-1")).unwrap();
+    until(&third, |status| !status.warnings.concat().contains("set-aside-1")).await;
     stop_all(&[first, second, third]).await;
 }
 

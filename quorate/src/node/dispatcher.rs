@@ -102,6 +102,7 @@ impl Progress {
         let Some(run) = self.run.get() else { return };
         status.created_at = run.created_at();
         status.warnings.extend(run.warnings());
+        status.warnings.extend(run.rebuild_warning());
         status.warnings.extend(self.start_warnings.get().into_iter().flatten().cloned());
 
         // The core takes each log that refuses writes for a full disk.

@@ -6,7 +6,6 @@
 //!                                --> an old copy otherwise: continue, and take no part
 //! ```
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_transport::tcp::Tcp;
@@ -27,8 +26,6 @@ pub(crate) struct Checked {
     pub(crate) upkeep: Upkeep,
     /// Whether this start has created the log.
     is_new: bool,
-    /// The place of the files that this start has set aside.
-    set_aside: Option<PathBuf>,
 }
 
 /// Opens the storage, and polls `sockets` while it asks the peers.
@@ -54,7 +51,8 @@ pub(crate) async fn open_checked<L: Send + 'static>(
         drop(storage);
         let place = directory::set_aside(&config)?;
         let (storage, checked) = open(&config, open_log)?;
-        Ok((storage, Checked { set_aside: Some(place), ..checked }))
+        checked.upkeep.run().note_rebuild(place);
+        Ok((storage, checked))
     };
     let (storage, checked) = blocking(runtime, rebuild).await?;
     tcp.set_witness(checked.upkeep.run().clone());
@@ -64,9 +62,7 @@ pub(crate) async fn open_checked<L: Send + 'static>(
 impl Checked {
     /// Lets the status and the health of the node show the problems of the directory.
     pub(crate) fn publish(&self, config: &Config, progress: &Progress) {
-        let rebuild = self.set_aside.as_deref().map(DataDir::rebuild_warning);
-        let warnings = rebuild.into_iter().chain(DataDir::path_warning(&config.data));
-        progress.start_warnings.get_or_init(|| warnings.collect());
+        progress.start_warnings.get_or_init(|| Vec::from_iter(DataDir::path_warning(&config.data)));
         progress.run.get_or_init(|| Arc::clone(self.upkeep.run()));
 
         #[cfg(feature = "tracing")]
@@ -81,5 +77,5 @@ fn open<L>(config: &Config, open_log: OpenLog<L>) -> Result<(L, Checked), StartE
     let is_new = !directory::has_log(config)?;
     let (storage, log) = open_log(config)?;
     let upkeep = directory::open_upkeep(config, log, Consent::None)?;
-    Ok((storage, Checked { upkeep, is_new, set_aside: None }))
+    Ok((storage, Checked { upkeep, is_new }))
 }

@@ -4,6 +4,7 @@ mod claims;
 
 use std::fmt;
 use std::io;
+use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
@@ -15,6 +16,7 @@ use super::DataDir;
 use super::history::{History, Positions, Start, reaches, run_id};
 use super::history_file::{HistoryFile, Notes, Stored};
 use super::inspection::{Findings, Inspection};
+use super::set_aside::SetAside;
 use crate::disk::Directory;
 use crate::log::Wal;
 use crate::sync_mark::DOUBT;
@@ -83,6 +85,8 @@ pub(super) struct State<D: Disk> {
     is_recorded: bool,
     has_had_session: bool,
     findings: Findings,
+    /// The files of an old copy, until an operator has deleted them.
+    set_aside: Option<SetAside>,
     /// Why the last attempt to save the history has failed.
     save_error: Option<String>,
 }
@@ -96,6 +100,19 @@ struct Files<D: Disk> {
     saved: Notes,
     inspection: Inspection,
     is_closed: bool,
+}
+
+impl Run {
+    /// Notes that this run has begun with [`DataDir::set_aside`], which has returned `path`.
+    pub fn note_rebuild(&self, path: PathBuf) {
+        let root = self.files.lock().directory.place();
+        self.state.lock().set_aside = Some(SetAside { root, path });
+    }
+
+    /// Returns the request to delete the files of a rebuild, while they exist.
+    pub fn rebuild_warning(&self) -> Option<String> {
+        self.state.lock().set_aside.as_ref().map(SetAside::warning)
+    }
 }
 
 impl OnRollback {
@@ -157,6 +174,7 @@ impl<D: Disk> Run<D> {
             is_recorded: false,
             has_had_session: false,
             findings: Findings::default(),
+            set_aside: None,
             save_error: None,
         };
         let files = Files {
@@ -204,6 +222,11 @@ impl<D: Disk> Run<D> {
         let Files { directory, inspection, .. } = &mut *self.files.lock();
         let findings = inspection.step(directory, &logs);
         self.state.lock().findings = findings;
+
+        let set_aside = self.state.lock().set_aside.clone();
+        if set_aside.is_some_and(|files| files.is_deleted()) {
+            self.state.lock().set_aside = None;
+        }
     }
 
     /// Notes an entry that is committed. It is saved like the claims of peers.

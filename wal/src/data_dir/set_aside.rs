@@ -7,13 +7,13 @@
 //! Half of a log does not open, so each start first finishes an interrupted move.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_core::Disk as _;
 
 use super::history_file::HISTORY;
 use super::reserve::RESERVE;
-use super::{DataDir, HOST_DIRECTORY, PART};
+use super::{DataDir, HOST_DIRECTORY, PART, Place};
 use crate::format::name::Name;
 use crate::recovery::LOCK;
 use crate::sync_mark::{DOUBT, MARK};
@@ -51,14 +51,27 @@ impl DataDir {
         }
         Ok(())
     }
+}
 
-    /// Returns the warning of a run that has begun by setting its files aside.
-    #[must_use]
-    pub fn rebuild_warning(place: &Path) -> String {
+/// The files that a run has set aside at its start.
+#[derive(Clone)]
+pub(super) struct SetAside {
+    pub(super) root: Place,
+    pub(super) path: PathBuf,
+}
+
+impl SetAside {
+    /// Blocks.
+    pub(super) fn is_deleted(&self) -> bool {
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        matches!(self.root.has(&name), Ok(false))
+    }
+
+    pub(super) fn warning(&self) -> String {
         format!(
             "the data directory was an old copy, so this node is rebuilt from its peers: delete \
              {} once it has caught up",
-            place.display()
+            self.path.display()
         )
     }
 }
