@@ -35,7 +35,10 @@ async fn a_stream_has_the_content_then_the_changes_then_the_end() {
 async fn neither_writers_nor_readers_hear_of_a_change_before_its_sync() {
     let site = Site::new();
     let cart = start(&site, 1, &[1]).await.value::<OrSet<u8>>("cart");
+    // The first write waits for the first dials, which would hide an early answer.
+    cart.write(|_| ()).await.unwrap();
     let mut early = cart.changes();
+
     // Each pause holds the thread of the node, which takes all waiting commands before a sync.
     let pause = || {
         let (resume, resumed) = mpsc::channel::<()>();
