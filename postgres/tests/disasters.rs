@@ -58,6 +58,7 @@ async fn all_surviving_work_arrives_and_no_effect_reaches_another_saga() {
     second.server.restore(&second.name, &dump);
 
     let replica = start().await;
+    second.run("update quorate.open_sagas set command = 'retry' where state = 'parked'").await;
     replica.order(&second, 800..1000).await;
     until_idle(&second).await;
 

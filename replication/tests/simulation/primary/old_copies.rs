@@ -1,12 +1,13 @@
 //! Replicas whose disks, or only whose logs, are restored from snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quorate_core::{Disk as _, Storage as _};
 use quorate_harness::campaign;
 use quorate_replication::NodeId;
 use quorate_replication::primary::{Delivery, Index, Position, Record, Role};
-use quorate_sim::{Disk, Family, Faults, Law, Node, Nodes, Plan, World};
+use quorate_sim::{Disk, Family, Fault, FaultKind, Faults, Law, Node, Nodes, Plan, World};
 
 use super::system::{Replicas, Scenario, VICTIM};
 use super::{SEEDS, WITHIN, suite, suite_without_laws};
@@ -37,12 +38,26 @@ fn an_old_log_makes_no_replica_discard_a_committed_entry() {
     let faults = [Family::Full, Family::ReadError, Family::SyncError];
     suite_without_laws("an_old_log_makes_no_replica_discard_a_committed_entry", Scenario::OldLogs)
         .faults(faults.into_iter().fold(Faults::all(), Faults::without))
+        .adjust(restart_the_victim)
         .seeds(campaign::seeds(8 * SEEDS))
         .law(KeptCommits { has_old_log: true, ..KeptCommits::default() })
         .impaired(|_, _| true)
         .converges(WITHIN, has_one_history)
         .must_see(["stopped", "saved"])
         .run();
+}
+
+/// A fork needs the old log to become the primary, which random faults seldom achieve. So the
+/// victim restarts just when another replica, which may be the primary, goes down for a while.
+fn restart_the_victim(plan: &mut Plan) {
+    let crash = |at, lasts, node| Fault { at, lasts, kind: FaultKind::Crash { node } };
+    let period = plan.time / 5;
+    for (round, other) in (1..).zip([3, 2, 3, 2]) {
+        plan.faults.push(crash(period * round, Duration::from_millis(10), VICTIM));
+        plan.faults.push(crash(period * round, period * 3 / 4, NodeId(other)));
+    }
+    plan.max_down = plan.nodes;
+    plan.faults.sort_by_key(|fault| fault.at);
 }
 
 /// Copies the files of the log aside at some starts, and puts them back at the next one.
