@@ -96,8 +96,13 @@ async fn a_part_that_panics_or_hangs_is_named_and_the_others_serve() {
     panicking.post(|_, _, _| panic!("on purpose")).unwrap();
     panicking.stopped().await.unwrap_err();
 
-    send(&open(&hosts[1], "healthy").await.unwrap(), 1, "hello");
-    until(async || all(&healthy).await == ["hello"]).await;
+    // One of two simultaneous connections gives way, and may lose its frames.
+    let peer = open(&hosts[1], "healthy").await.unwrap();
+    until(async || {
+        send(&peer, 1, "hello");
+        all(&healthy).await.first().is_some_and(|note| note == "hello")
+    })
+    .await;
 
     let (status, metrics) = futures::join!(hosts[0].status(), hosts[0].metrics());
     for line in ["hanging: it hangs", "healthy: ready", "panicking: it has failed"] {
