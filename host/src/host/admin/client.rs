@@ -129,7 +129,7 @@ impl AdminClient {
     }
 }
 
-const SEVERAL_CLUSTERS: &str = "the addresses belong to several clusters, or to another than \
+const SEVERAL_CLUSTERS: &str = "the addresses belong to several clusters, or do not match \
                                 `identity`: ask each for its status, and name those of one";
 
 /// The extra time that the called host may need to collect the statuses of its peers.
