@@ -88,11 +88,10 @@ impl Shared {
                 self.check_removal(*node, &statuses)?;
                 if !*is_forced {
                     self.check_majority_without(*node, &statuses)?;
+                    self.check_sole_copies(*node, selection, &statuses)?;
                 }
                 if statuses.0.get(node).is_some_and(Result::is_ok) {
                     self.ask_to_leave(*node, selection, *is_forced).await?;
-                } else if !*is_forced {
-                    self.check_sole_copies(*node, selection, &statuses)?;
                 }
             }
         }
@@ -337,7 +336,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Refuses to remove a host that is down, if it may have data that no peer has.
+    /// Refuses to remove a host that may have data that no peer has, in a part that is not running.
+    /// A running part checks this itself in [`leave`](Self::leave).
     fn check_sole_copies(
         &self,
         node: NodeId,
@@ -359,14 +359,14 @@ impl Shared {
             }
         }
 
-        names.retain(|name| selection.includes(name));
+        names.retain(|name| selection.includes(name) && statuses.may_have_idle_data(node, name));
         if names.is_empty() {
             return Ok(());
         }
         let names = Vec::from_iter(names).join("`, `");
         Err(format!(
-            "{node} does not answer, and may have the only copy of data in `{names}`: start it, or \
-             use force to give that data up"
+            "{node} may have the only copy of data in `{names}`: start it with these parts, or use \
+             force to give that data up"
         ))
     }
 

@@ -104,6 +104,18 @@ fn all_kinds_follow_an_added_and_a_removed_host() {
 }
 
 #[test]
+fn a_silent_member_that_is_no_host_is_not_removed_without_force() {
+    let world = World::new(17);
+    let [first, _second, _third] = bootstrap(&world);
+    world.time.run(first.carts.add_member(NodeId(4), "10.0.0.4:7100")).unwrap();
+    world.pass(3);
+
+    let refusal = world.time.run(first.host.remove(NodeId(4))).unwrap_err();
+    assert_has(refusal, "n4 may have the only copy of some writes");
+    assert_eq!(world.time.run(first.carts.members()).unwrap().len(), 4);
+}
+
+#[test]
 fn a_removed_host_takes_no_work_after_a_restart() {
     let world = World::new(15);
     let [first, _second, _third] = bootstrap(&world);
@@ -127,20 +139,29 @@ fn a_removed_host_takes_no_work_after_a_restart() {
 
 #[test]
 fn a_host_that_was_removed_while_down_takes_no_write() {
-    let world = World::new(16);
-    let open = |config| {
-        let host = world.start(config);
-        (world.time.run(Replicated::on(&host, "carts")).unwrap(), host)
-    };
-    let [(carts, first), _second, _third] = [1, 2, 3].map(|id| open(first_config(id)));
-    world.pass(10);
-    world.crash(3);
-    world.time.run(carts.remove_member(NodeId(3))).unwrap();
-    world.pass(3);
-    world.time.run(first.remove(NodeId(3))).unwrap();
+    for peers_run_the_part in [true, false] {
+        let world = World::new(16);
+        let open = |config| {
+            let host = world.start(config);
+            (world.time.run(Replicated::on(&host, "carts")).unwrap(), host)
+        };
+        let [(carts, first), _second, _third] = [1, 2, 3].map(|id| open(first_config(id)));
+        world.pass(10);
+        world.crash(3);
+        world.time.run(carts.remove_member(NodeId(3))).unwrap();
+        world.pass(3);
+        world.time.run(first.remove(NodeId(3))).unwrap();
 
-    let cart = open(config(3)).0.value::<OrSet<u8>>("cart");
-    assert_has(world.time.run(cart.write(|cart| cart.add(1))).unwrap_err(), "removed");
+        // Without a peer that rejects the part, only the hosts can tell of the removal.
+        let restart = |id| {
+            world.crash(id);
+            world.start(config(id))
+        };
+        let _starting = (!peers_run_the_part).then(|| [1, 2].map(restart));
+
+        let cart = open(config(3)).0.value::<OrSet<u8>>("cart");
+        assert_has(world.time.run(cart.write(|cart| cart.add(1))).unwrap_err(), "removed");
+    }
 }
 
 #[test]

@@ -217,6 +217,9 @@ fn a_host_is_removed_only_after_its_sagas_and_then_starts_none() {
     world.time.run(first.sagas.submit(SagaId(3), "trip", "")).unwrap();
     world.crash(1);
     assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "data in `sagas`");
+    let _without_sagas = world.start(config(1));
+    assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "data in `sagas`");
+    world.crash(1);
 
     let idle = Machine::start(&world, Steps::End);
     world.time.run(peers[0].remove(NodeId(1))).unwrap();

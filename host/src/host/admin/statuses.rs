@@ -9,6 +9,7 @@ use quorate_core::NodeId;
 
 use super::Request;
 use crate::host::Shared;
+use crate::host::status::STOPPED;
 use crate::{HostStatus, PartStatus};
 
 /// The status of each host, or the reason why it did not answer.
@@ -74,6 +75,14 @@ impl Statuses {
         }
         let part = part.ok_or("the part is not open")?;
         if part.is_live { Ok(part) } else { Err(part.reason.clone().unwrap_or_default()) }
+    }
+
+    /// Returns whether `node` may have a directory of the part `name` without running that part.
+    pub(crate) fn may_have_idle_data(&self, node: NodeId, name: &str) -> bool {
+        let Some(Ok(host)) = self.0.get(&node) else { return true };
+        let has_ended =
+            |part: &PartStatus| !part.is_live || part.reason.as_deref() == Some(STOPPED);
+        host.unopened.contains(name) || host.parts.iter().any(|it| it.name == name && has_ended(it))
     }
 }
 
