@@ -118,10 +118,14 @@ async fn a_running_node_reports_that_its_directory_is_gone() {
     add(&node, "tea").await.unwrap();
     let away = config.data.with_extension("away");
     let is_reported = || node.status().warnings.concat().contains("directory was deleted");
-    fs::rename(&config.data, &away).unwrap();
-    until(async || is_reported()).await;
-    fs::rename(&away, &config.data).unwrap();
-    until(async || !is_reported()).await;
+
+    // An interrupted `rm -r` may take the file that names the owner, and leave the log.
+    for lost in [config.data.clone(), config.data.join("NODE")] {
+        fs::rename(&lost, &away).unwrap();
+        until(async || is_reported()).await;
+        fs::rename(&away, &lost).unwrap();
+        until(async || !is_reported()).await;
+    }
 }
 
 #[tokio::test]
