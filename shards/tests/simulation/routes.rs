@@ -1,12 +1,15 @@
 //! The hints and times that a node takes from its peers.
 
+use std::time::Duration;
+
+use quorate::ClientError;
 use quorate_core::{Output, Protocol as _};
 use quorate_shards::Layout;
 
 use super::cluster::Cluster;
 use super::counter::TAG;
 use super::memory::Memory;
-use super::scene::{Scene, id};
+use super::scene::{RANGE, Scene, id};
 
 #[test]
 fn the_route_with_the_greater_epoch_wins() {
@@ -34,6 +37,36 @@ fn a_time_that_could_not_rise_is_ignored_and_counted() {
     scene.world.with(id(1), |node| node.core.handle_message(node.now(), id(2), frame)).unwrap();
     assert_eq!(scene.core(1).status().bad_frames, 1);
     assert_eq!(scene.write(1, b"a"), Ok(1));
+}
+
+#[test]
+fn a_repeat_is_not_applied_after_the_range_has_forgotten_its_sender() {
+    let mut cluster = Cluster::of(Layout::hashed(1));
+    cluster.tune = |options| {
+        options.config.request_timeout = Duration::from_secs(60);
+        options.limits.memory_millis = 1000;
+    };
+    let mut scene = Scene::new(cluster, 3);
+    scene.elect(RANGE, 1);
+    assert_eq!(scene.write(3, b"a"), Ok(1));
+
+    // The leader applies the write, but its answer is lost.
+    let last_index = |scene: &Scene| scene.raft(1, RANGE).unwrap().status().last_index;
+    let before = last_index(&scene);
+    let request = scene.begin_write(3, b"a");
+    scene.run_until(|scene| last_index(scene) > before);
+    scene.world.isolate(id(3));
+
+    // Only entries advance the time of a range.
+    for count in 3..7 {
+        scene.run_for(800);
+        assert_eq!(scene.write(1, b"a"), Ok(count));
+    }
+
+    scene.world.heal();
+    let result = scene.result(3, request);
+    assert!(matches!(result, Err(ClientError::Unknown { .. })), "{result:?}");
+    assert_eq!(scene.write(1, b"a"), Ok(7));
 }
 
 #[test]
