@@ -64,8 +64,7 @@ fn a_repeat_is_not_applied_after_the_range_has_forgotten_its_sender() {
     }
 
     scene.world.heal();
-    let result = scene.result(3, request);
-    assert!(matches!(result, Err(ClientError::Unknown { .. })), "{result:?}");
+    assert_eq!(scene.result(3, request), Err(ClientError::Unknown));
     assert_eq!(scene.write(1, b"a"), Ok(7));
 }
 
