@@ -31,8 +31,6 @@ pub(super) enum Route {
 /// The node of this process.
 pub(super) struct Member {
     node: Node<QueueStore>,
-    /// Whether the state has caught up with the log once.
-    has_caught_up: AtomicBool,
     /// `None` on a host, where the task outlives the handles.
     _task: Option<OwnedTask>,
 }
@@ -61,17 +59,7 @@ impl Member {
     }
 
     pub(super) const fn without_task(node: Node<QueueStore>) -> Self {
-        Self { node, has_caught_up: AtomicBool::new(false), _task: None }
-    }
-
-    async fn write(&self, command: QueueCommand) -> Result<QueueAnswer, QueueError> {
-        // In the directory of another state, the node stops during this read. A command would
-        // reach the log first, and then stop the rightful program too.
-        if !self.has_caught_up.load(Ordering::Relaxed) {
-            self.node.read(|_| ()).await?;
-            self.has_caught_up.store(true, Ordering::Relaxed);
-        }
-        self.node.write(command).await?
+        Self { node, _task: None }
     }
 }
 
@@ -112,7 +100,7 @@ impl Link {
 
     pub(super) async fn write(&self, command: QueueCommand) -> Result<QueueAnswer, QueueError> {
         match &self.route {
-            Route::Member(member) => member.write(command).await,
+            Route::Member(member) => member.node.write(command).await?,
             Route::Remote(client) => client.write(command).await?,
         }
     }
