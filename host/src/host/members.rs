@@ -39,7 +39,7 @@ impl Host {
     ///
     /// # Errors
     ///
-    /// [`AdminError`] if the host runs open sagas, or if it is down and has sagas or CRDTs.
+    /// [`AdminError`] if the host has open sagas, or sagas or CRDTs that are not running.
     /// `quorate remove --force` gives these up. Also as for [`add`](Self::add).
     pub async fn remove(&self, node: NodeId) -> Result<String, AdminError> {
         let change = MemberChange::Remove { node, is_forced: false };
@@ -249,9 +249,7 @@ impl Shared {
             }
             Members::Stateless => "only hosts are members".to_owned(),
             Members::Local if is_added => "unchanged, because each host has its own".to_owned(),
-            Members::AllHosts | Members::Local => {
-                format!("the data of {node} stays in its directory")
-            }
+            Members::AllHosts | Members::Local => data_stays(node),
         })
     }
 
@@ -269,6 +267,9 @@ impl Shared {
             if part.reason.as_deref() == Some(STOPPED) {
                 return Err(format!("at {node}, {STOPPED}"));
             }
+        } else if self.context.catalog.lock().local_parts().any(|part| part.name == name) {
+            // Each host has its own, so none has to run it for a removal.
+            return Ok(data_stays(node));
         }
 
         // Prefer a ready member, and then one other than `node`: a member that removes itself stops
@@ -390,6 +391,10 @@ fn outcome_of(change: &MemberChange) -> String {
         MemberChange::Add { node, .. } => format!("{node} is a member"),
         MemberChange::Remove { node, .. } => format!("{node} is not a member"),
     }
+}
+
+fn data_stays(node: NodeId) -> String {
+    format!("the data of {node} stays in its directory")
 }
 
 /// Enough for an empty host to open its parts. A mistyped address costs this time.

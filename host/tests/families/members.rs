@@ -116,6 +116,25 @@ fn a_silent_member_that_is_no_host_is_not_removed_without_force() {
 }
 
 #[test]
+fn a_host_whose_values_are_stopped_or_unopened_is_not_removed_without_force() {
+    let world = World::new(18);
+    let [(first, _carts), _second, (_third, carts)] = [1, 2, 3].map(|id| {
+        let host = world.start(first_config(id));
+        let carts = world.time.run(Replicated::on(&host, "carts")).unwrap();
+        (host, carts)
+    });
+    world.pass(10);
+
+    world.time.run(carts.stop());
+    assert_has(world.time.run(first.remove(NodeId(3))).unwrap_err(), "data in `carts`");
+
+    world.crash(3);
+    let _without_carts = world.start(config(3));
+    world.pass(10);
+    assert_has(world.time.run(first.remove(NodeId(3))).unwrap_err(), "data in `carts`");
+}
+
+#[test]
 fn a_removed_host_takes_no_work_after_a_restart() {
     let world = World::new(15);
     let [first, _second, _third] = bootstrap(&world);

@@ -9,10 +9,12 @@ use quorate_consensus::hosted::Register;
 use quorate_crdt::OrSet;
 use quorate_crdt::hosted::Replicated;
 use quorate_harness::Site;
+use quorate_host::internal::{AdminClient, MemberChange, Security, Selection};
 use quorate_host::{Bytes, Config, Host, HostConfig, NodeId};
 use quorate_transactions::saga::{SagaId, Sagas};
 
 use super::{Service, assert_has, trips, write};
+use crate::site::host_config;
 
 #[test]
 fn all_kinds_work_without_tokio() {
@@ -50,6 +52,27 @@ async fn steps_have_their_own_thread_and_the_runtime_of_the_caller() {
     assert_eq!(of_step.name(), Some("quorate-user"));
     assert_eq!(of_task.id(), std::thread::current().id());
     join_all(hosts.iter().map(Host::stop)).await;
+}
+
+#[tokio::test]
+async fn force_removes_a_host_whose_sagas_run_nowhere() {
+    let site = Site::new();
+    let start = async |id| Host::start(host_config(&site, id, &[1, 2])).await.unwrap();
+    let (first, second) = tokio::join!(start(1), start(2));
+    let step = |_| async { Ok(Bytes::new()) };
+    let sagas = Sagas::on(&second, "sagas", trips(), step).await.unwrap();
+    sagas.start(SagaId(1), "trip", "").await.unwrap();
+    second.stop().await;
+
+    let without_sagas = start(2).await;
+    assert_has(first.remove(NodeId(2)).await.unwrap_err(), "use force");
+
+    let (addresses, timeout) = ([site.address(1)], Duration::from_secs(60));
+    let tool = AdminClient::connect(&addresses, &Security::default(), None, timeout).await.unwrap();
+    let removal = MemberChange::Remove { node: NodeId(2), is_forced: true };
+    let report = tool.change(removal, Selection::default()).await.unwrap();
+    assert_eq!(report, "sagas: the data of n2 stays in its directory\n");
+    tokio::join!(first.stop(), without_sagas.stop());
 }
 
 #[tokio::test]

@@ -231,6 +231,20 @@ fn a_host_is_removed_only_after_its_sagas_and_then_starts_none() {
 }
 
 #[test]
+fn a_host_whose_sagas_have_failed_is_not_removed_without_force() {
+    let world = World::new(10);
+    let peers = [2, 3].map(|id| world.start(first_config(id)));
+    let first = Machine::start(&world, Steps::Hang);
+    world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
+
+    world.disk(1, "sagas").fail_sync_reverting(1);
+    world.time.run(first.sagas.submit(SagaId(2), "trip", "")).unwrap_err();
+    assert!(!world.part(&first.host, "sagas").is_live);
+
+    assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "data in `sagas`");
+}
+
+#[test]
 fn the_status_shows_failing_steps_and_a_reached_limit() {
     let world = World::new(9);
     let _peers = [2, 3].map(|id| world.start(first_config(id)));
