@@ -9,7 +9,7 @@ use std::{fs, thread};
 use serde_json::{Value, json};
 
 use crate::http::{Message, call, get};
-use crate::kit::{PATIENCE, Shop, eventually, turn};
+use crate::kit::{Shop, eventually, turn};
 
 #[test]
 fn an_order_is_placed_once_and_read_by_its_client() {
@@ -104,15 +104,12 @@ fn an_order_shows_in_one_trace_in_the_logs_and_in_the_metrics() {
     let trace = placed.header("trace-id").unwrap();
 
     let mut spans = BTreeMap::new();
-    let path = loop {
-        let span = collected.recv_timeout(PATIENCE).unwrap();
-        if span["traceId"] == trace {
+    let path = eventually("the spans up to the settlement", || {
+        for span in collected.try_iter().filter(|span| span["traceId"] == trace) {
             spans.insert(span["id"].to_string(), span);
         }
-        if let Some(path) = path_to_settlement(&spans) {
-            break path;
-        }
-    };
+        path_to_settlement(&spans)
+    });
     let tiers: Vec<_> = path.iter().map(|name| name.trim_end_matches(['a', 'b', 'c'])).collect();
     assert_eq!(tiers, ["balancer", "app-sidecar-", "app-", "worker-", "database-"]);
     for process in &path[..4] {
