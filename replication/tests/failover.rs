@@ -114,6 +114,12 @@ fn a_late_back_cuts_nothing() {
     cluster.isolate(1);
     cluster.inject(cluster.last_sent(2, 1, "Back"));
     assert_eq!(cluster.log(1), "a new");
+
+    // Nor does the replica take it for a fork, which would keep the log but stop following.
+    cluster.cut.clear();
+    cluster.append(2, "later", Copies::One);
+    cluster.run(1);
+    assert_eq!(cluster.log(1), "a new later");
 }
 
 #[test]
