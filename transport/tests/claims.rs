@@ -87,6 +87,19 @@ async fn a_rebuild_needs_a_peer_that_reaches_the_node_and_works_without_it() {
 }
 
 #[tokio::test]
+async fn removed_members_do_not_prevent_a_rebuild() {
+    let [peer, companion, copy] = [1, 3, 2].map(|id| Node::new(id, 5).run());
+    peer.state.remember(copy.id, claim_at(2, 9));
+    for removed in [4, 5] {
+        peer.tcp.set_peer(NodeId(removed), "");
+    }
+
+    peer.dial(&companion);
+    peer.dial(&copy);
+    ends(copy.tcp.until_rebuild(&Tokio)).await;
+}
+
+#[tokio::test]
 async fn a_copy_that_peers_have_reached_before_is_rebuilt_by_a_start_that_none_can_dial() {
     let peer = Node::new(1, 0).run();
     peer.state.remember(NodeId(2), claim_at(2, 9));
@@ -146,6 +159,8 @@ async fn witnesses_of_a_fork_continue_only_as_a_majority() {
             for peer in absent.iter().chain([other]) {
                 witness.dial(peer);
             }
+            // A removed member does not count.
+            witness.tcp.set_peer(NodeId(9), "");
         }
 
         let [first, second] = [first.run(), second.run()];

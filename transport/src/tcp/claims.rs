@@ -222,10 +222,16 @@ impl Shared {
         }
     }
 
+    /// Returns the peers that count for a majority. A removed member stays a peer, but loses its
+    /// address.
+    fn other_members(&self) -> Vec<Arc<Peer>> {
+        self.peers.read().values().filter(|peer| !peer.address().0.is_empty()).cloned().collect()
+    }
+
     /// Returns whether this node and its connected peers other than `node` are a majority.
     fn has_majority_without(&self, node: NodeId) -> bool {
-        let peers = self.peers.read();
-        let connected = peers.values().filter(|peer| peer.node != node && peer.is_connected());
+        let peers = self.other_members();
+        let connected = peers.iter().filter(|peer| peer.node != node && peer.is_connected());
         2 * (connected.count() + 1) > peers.len() + 1
     }
 
@@ -266,7 +272,7 @@ impl Shared {
     /// Lets this node take part again once a majority stands back as it does. Each of these nodes
     /// refuses the old copy, so that copy has had no quorum for a second history.
     fn count_first_history(&self, witness: &dyn Witness, node: NodeId, theirs: Answer) {
-        let peers: Vec<NodeId> = self.peers.read().keys().copied().collect();
+        let peers: Vec<NodeId> = self.other_members().iter().map(|peer| peer.node).collect();
         let mut claims = self.claims.lock();
         if theirs == Answer::KeepsFirstHistory && peers.contains(&node) {
             claims.with_first_history.insert(node);
