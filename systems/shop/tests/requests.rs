@@ -105,10 +105,10 @@ fn an_order_shows_in_one_trace_in_the_logs_and_in_the_metrics() {
 
     let mut spans = BTreeMap::new();
     let path = eventually("the spans up to the settlement", || {
-        for span in collected.try_iter().filter(|span| span["traceId"] == trace) {
+        collected.try_iter().filter(|span| span["traceId"] == trace).find_map(|span| {
             spans.insert(span["id"].to_string(), span);
-        }
-        path_to_settlement(&spans)
+            path_to_settlement(&spans)
+        })
     });
     let tiers: Vec<_> = path.iter().map(|name| name.trim_end_matches(['a', 'b', 'c'])).collect();
     assert_eq!(tiers, ["balancer", "app-sidecar-", "app-", "worker-", "database-"]);
