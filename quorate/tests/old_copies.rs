@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use futures::future::join_all;
 use quorate::quorate_consensus::LogId;
 use quorate::simulated::{Notes, Options};
 use quorate::{Node, NodeId, Reason, StopError};
@@ -9,7 +10,8 @@ use quorate_harness::copy_directory;
 
 use crate::lockstep::Cluster;
 use crate::site::{
-    Site, Words, ends, start, stop_all, until, until_problem, until_voter, words, write,
+    Site, Words, ends, start, stop_all, until, until_problem, until_voter, with_majority, words,
+    write,
 };
 
 /// Starts the third node again as often as it asks for that, as a supervisor does.
@@ -58,6 +60,47 @@ async fn an_old_copy_forms_no_majority_and_is_rebuilt_once_the_others_work() {
     fs::remove_dir_all(site.path(3).join("set-aside-1")).unwrap();
     until(&third, |status| !status.warnings.concat().contains("set-aside-1")).await;
     stop_all(&[first, second, third]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readers_give_the_witness_of_a_fork_no_majority() {
+    let site = Site::new();
+    let start_readers = || join_all([4, 5].map(|id| start::<Words>(site.joiner(id, &[1, id]))));
+    let [first, second, third] = site.start_three::<Words>().await;
+    let readers = start_readers().await;
+    for id in [4, 5] {
+        with_majority(|| first.add_reader(NodeId(id), site.address(id))).await;
+    }
+    for node in [&first, &second, &third] {
+        write(node, "tea").await;
+    }
+    stop_all(&readers).await;
+    stop_all(&[second, third]).await;
+    copy_directory(&site.path(3), &site.path("copy")).unwrap();
+
+    // Only the first node hears this run.
+    let third = site.start::<Words>(3).await;
+    write(&first, "milk").await;
+    stop_all(&[first, third]).await;
+
+    fs::remove_dir_all(site.path(3)).unwrap();
+    copy_directory(&site.path("copy"), &site.path(3)).unwrap();
+    let others = [site.start::<Words>(2).await, site.start(3).await];
+    write(&others[0], "sugar").await;
+    stop_all(&others).await;
+
+    // These are three of five members, but one of three voters.
+    let first = site.start::<Words>(1).await;
+    let readers = start_readers().await;
+    until(&first, |status| status.peer_problems.iter().map(|it| it.node.0).eq([2, 3])).await;
+    for reader in &readers {
+        until(reader, |status| status.peer_problems.iter().all(|it| it.node != NodeId(1))).await;
+    }
+
+    let third = site.start::<Words>(3).await;
+    until(&first, |status| status.warnings.concat().contains("two histories")).await;
+    stop_all(&readers).await;
+    stop_all(&[first, third]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

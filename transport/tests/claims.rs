@@ -171,6 +171,21 @@ async fn witnesses_of_a_fork_continue_only_as_a_majority() {
 }
 
 #[tokio::test]
+async fn a_witness_that_does_not_vote_rules_out_no_fork() {
+    let [voter, former_voter] = [1, 2].map(|id| Node::new(id, 5));
+    for (witness, other) in [(&voter, &former_voter), (&former_voter, &voter)] {
+        witness.state.note_fork(NodeId(3), false);
+        witness.tcp.set_voters([1, 3, 4].map(NodeId).into());
+        witness.dial(other);
+    }
+
+    let witnesses = [voter.run(), former_voter.run()];
+    let is_resumed = || witnesses.iter().any(|it| it.state.rollback().is_none());
+    until(async || is_resumed() || witnesses[0].tcp.stats().dials > 20).await;
+    assert!(!is_resumed());
+}
+
+#[tokio::test]
 async fn a_starting_node_reaches_no_gate() {
     let peer = Node::new(1, 0).run();
     let mut starting = Node::new(2, 5);

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use futures::channel::oneshot;
-use quorate_consensus::{Index, raft};
+use quorate_consensus::{Index, Membership, raft};
 use quorate_core::{Instant, NodeId};
 use quorate_transport::Application;
 use quorate_wal::data_dir::Run;
@@ -123,8 +123,8 @@ pub(crate) trait Environment: Send + 'static {
     /// Receives the identity of the cluster.
     fn set_identity(&self, identity: Identity);
 
-    /// Receives the leader and the members after each event of Raft.
-    fn set_leader(&self, leader: Option<NodeId>, members: Vec<NodeId>);
+    /// Receives the leader and the members at the start, and whenever they may have changed.
+    fn set_leader(&self, leader: Option<NodeId>, members: &Membership);
 
     /// Makes `numbers` durable, and then passes them to `Relay::handle_directories_stored`.
     fn store_directories(&self, numbers: DirectoryNumbers);
@@ -139,7 +139,7 @@ impl Environment for () {
 
     fn set_identity(&self, _: Identity) {}
 
-    fn set_leader(&self, _: Option<NodeId>, _: Vec<NodeId>) {}
+    fn set_leader(&self, _: Option<NodeId>, _: &Membership) {}
 
     fn store_directories(&self, _: DirectoryNumbers) {}
 
@@ -237,8 +237,8 @@ impl Application<Relay> for Dispatcher {
         #[cfg(feature = "tracing")]
         crate::admin::events::report(relay, &event);
 
-        if let (Event::Raft(_), Some(raft)) = (&event, relay.raft()) {
-            self.environment.set_leader(raft.status().leader, raft.membership().nodes().collect());
+        if let (Event::Raft(_) | Event::Identified(_), Some(raft)) = (&event, relay.raft()) {
+            self.environment.set_leader(raft.status().leader, raft.membership());
         }
         self.event(event);
     }

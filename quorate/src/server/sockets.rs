@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
 use futures::channel::mpsc;
+use quorate_consensus::Membership;
 use quorate_core::NodeId;
 use quorate_host::internal::Security;
 use quorate_transport::tcp::{self, Tcp};
@@ -78,9 +79,13 @@ impl Sockets {
     }
 
     /// `members` are those of a cluster that follows `leader`.
-    pub(crate) fn set_leader(&self, leader: Option<NodeId>, members: Vec<NodeId>) {
+    pub(crate) fn set_leader(&self, leader: Option<NodeId>, members: &Membership) {
         self.tcp.set_leader(leader);
-        self.gate.set_working_members(if leader.is_some() { members } else { Vec::new() });
+        // Readers accept any history, so their company proves nothing after a fork.
+        self.tcp.set_voters(&members.voters | &members.outgoing);
+
+        let working = if leader.is_some() { members.nodes().collect() } else { Vec::new() };
+        self.gate.set_working_members(working);
     }
 
     pub(crate) fn measure(&self, status: &mut Status) {

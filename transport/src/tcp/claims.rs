@@ -45,6 +45,8 @@ pub(super) struct Claims {
     /// Whether the node only asks its peers, because its core does not run yet.
     pub(super) is_starting: bool,
     evidence: Evidence,
+    /// `None` if all members vote.
+    voters: Option<BTreeSet<NodeId>>,
     /// The last recall of each peer that knows the directory of this node.
     reports: BTreeMap<NodeId, Report>,
     /// The peers that have answered `KeepsFirstHistory`.
@@ -95,6 +97,11 @@ impl Tcp {
     /// while this node is connected with a majority.
     pub fn set_leader(&self, leader: Option<NodeId>) {
         self.shared.claims.lock().evidence = Evidence::Leader(leader);
+    }
+
+    /// Names the nodes that count for a majority. Without this call, all members count.
+    pub fn set_voters(&self, voters: BTreeSet<NodeId>) {
+        self.shared.claims.lock().voters = Some(voters);
     }
 
     /// Asks each peer what it remembers of this node, before the core runs. Otherwise, a quick peer
@@ -160,43 +167,45 @@ impl Shared {
         let recall = self.recall(&*witness, node);
         let frame = Message::Recall(recall.clone()).to_frame();
         let reply = socket.exchange(runtime, limit, frame).await?;
-        let Some(Message::Recall(theirs)) = Message::from_frame(reply) else {
+        let Some(Message::Recall(their_recall)) = Message::from_frame(reply) else {
             return Err(HelloError::NotHello.into());
         };
-        if recall.is_foreign_to(&theirs) {
+        if recall.is_foreign_to(&their_recall) {
             return Err(End::ForeignDirectory);
         }
-        let verdict = self.check_recall(&*witness, &theirs, handshake, runtime.now());
+        let verdict = self.check_recall(&*witness, &their_recall, handshake, runtime.now());
 
         // The peer may have continued with an old copy that this node does not reach.
-        let forked = witness.find_fork(&theirs.first_claims);
+        let forked = witness.find_fork(&their_recall.first_claims);
         match forked {
             Some(forked) if handshake.is_dialed => self.note_fork(&*witness, forked),
             Some(_) => self.dial_back(node),
             None => {}
         }
 
-        let own = match self.own_answer(&*witness, handshake) {
+        let own_answer = match self.own_answer(&*witness, handshake) {
+            // Refuse the caller until the dial back has confirmed its report of the fork.
             Answer::Ready if forked.is_some() && !handshake.is_dialed => Answer::Starting,
             Answer::Ready if self.may_be_clone(runtime.now()) => Answer::MayBeClone,
             // This peer has seen nothing that the copy lacks, so it has no first history to keep.
             Answer::Forked if verdict != Verdict::FallsShort => Answer::WentBack,
             answer => answer,
         };
-        let reply = socket.exchange(runtime, limit, Message::Answer(own).to_frame()).await?;
-        let Some(Message::Answer(theirs)) = Message::from_frame(reply) else {
+        let reply = socket.exchange(runtime, limit, Message::Answer(own_answer).to_frame()).await?;
+        let Some(Message::Answer(their_answer)) = Message::from_frame(reply) else {
             return Err(HelloError::NotHello.into());
         };
+
         // A caller may be a clone or a former member, which must not stop this node.
-        if theirs == Answer::Forked && handshake.is_dialed {
+        if their_answer == Answer::Forked && handshake.is_dialed {
             self.note_fork(&*witness, node);
         }
-        if own == Answer::KeepsFirstHistory {
-            self.count_first_history(&*witness, node, theirs);
+        if own_answer == Answer::KeepsFirstHistory {
+            self.try_to_rule_out_fork(&*witness, node, their_answer);
         }
-        own.own_outcome()?;
+        own_answer.own_outcome()?;
 
-        match theirs {
+        match their_answer {
             Answer::Ready => {
                 if let Some(report) = self.claims.lock().reports.get_mut(&node) {
                     report.has_other_run = false;
@@ -222,17 +231,29 @@ impl Shared {
         }
     }
 
-    /// Returns the peers that count for a majority. A removed member stays a peer, but loses its
-    /// address.
-    fn other_members(&self) -> Vec<Arc<Peer>> {
-        self.peers.read().values().filter(|peer| !peer.address().0.is_empty()).cloned().collect()
+    /// Returns the nodes that count for a majority.
+    fn voters(&self) -> BTreeSet<NodeId> {
+        let voters = self.claims.lock().voters.clone();
+        voters.unwrap_or_else(|| {
+            // A removed member stays a peer, but loses its address.
+            let peers = self.peers.read();
+            let members = peers.values().filter(|peer| !peer.address().0.is_empty());
+            members.map(|peer| peer.node).chain([self.config.node]).collect()
+        })
     }
 
-    /// Returns whether this node and its connected peers other than `node` are a majority.
+    /// Returns whether this node and `peers` include a majority of the voters.
+    fn is_majority_with(&self, peers: &BTreeSet<NodeId>) -> bool {
+        let voters = self.voters();
+        let is_included = |voter: &&NodeId| **voter == self.config.node || peers.contains(voter);
+        2 * voters.iter().filter(is_included).count() > voters.len()
+    }
+
+    /// Returns whether this node and its connected peers are a majority, even if `node` dissents.
     fn has_majority_without(&self, node: NodeId) -> bool {
-        let peers = self.other_members();
-        let connected = peers.iter().filter(|peer| peer.node != node && peer.is_connected());
-        2 * (connected.count() + 1) > peers.len() + 1
+        let is_counted = |peer: &&Arc<Peer>| peer.node != node && peer.is_connected();
+        let connected = self.peers.read().values().filter(is_counted).map(|it| it.node).collect();
+        self.is_majority_with(&connected)
     }
 
     fn recall(&self, witness: &dyn Witness, node: NodeId) -> Recall {
@@ -269,19 +290,23 @@ impl Shared {
         }
     }
 
-    /// Lets this node take part again once a majority stands back as it does. Each of these nodes
+    /// Resumes this node once a majority has answered `KeepsFirstHistory`. Each of these nodes
     /// refuses the old copy, so that copy has had no quorum for a second history.
-    fn count_first_history(&self, witness: &dyn Witness, node: NodeId, theirs: Answer) {
-        let peers: Vec<NodeId> = self.other_members().iter().map(|peer| peer.node).collect();
+    fn try_to_rule_out_fork(&self, witness: &dyn Witness, node: NodeId, their_answer: Answer) {
+        let is_peer = self.peers.read().contains_key(&node);
         let mut claims = self.claims.lock();
-        if theirs == Answer::KeepsFirstHistory && peers.contains(&node) {
+        if their_answer == Answer::KeepsFirstHistory && is_peer {
             claims.with_first_history.insert(node);
         }
-
         // A node that is starting knows only the peers in its settings.
-        let is_majority = 2 * (claims.with_first_history.len() + 1) > peers.len() + 1;
-        if is_majority && !claims.is_starting {
-            claims.with_first_history.clear();
+        if claims.is_starting {
+            return;
+        }
+        let with_first_history = claims.with_first_history.clone();
+        drop(claims);
+
+        if self.is_majority_with(&with_first_history) {
+            self.claims.lock().with_first_history.clear();
             witness.rule_out_fork();
         }
     }
@@ -294,15 +319,27 @@ impl Shared {
         now: Instant,
     ) -> Verdict {
         let node = handshake.greeting.hello.node;
-        let had_gone_back = witness.rollback().is_some();
+        let had_rollback = witness.rollback().is_some();
         let mut verdicts = recall.claims.iter().map(|claim| witness.check(node, *claim));
         let about_own = verdicts.find(|verdict| *verdict != Verdict::OtherDirectory);
         // A node of another cluster has no say about a rebuild.
         let Some(verdict) = about_own else { return Verdict::OtherDirectory };
-        if !had_gone_back && witness.rollback().is_some() {
+        if !had_rollback && witness.rollback().is_some() {
             self.end_sessions();
         }
 
+        self.store_report(witness, recall, handshake, now);
+        verdict
+    }
+
+    /// Keeps what `recall` says about clones of this node, and about its rebuild.
+    fn store_report(
+        &self,
+        witness: &dyn Witness,
+        recall: &Recall,
+        handshake: Handshake<'_>,
+        now: Instant,
+    ) {
         // Without a claim, this run is still starting, or cannot tell the runs apart.
         let own_claim = witness.claim();
         let has_own_address = !handshake.is_dialed || witness.has_own_address();
@@ -312,9 +349,10 @@ impl Shared {
             None => claims.is_starting,
         };
         if claims.reports.len() >= REPORTS_MAX {
-            return verdict;
+            return;
         }
-        let report = claims.reports.entry(node).or_default();
+
+        let report = claims.reports.entry(handshake.greeting.hello.node).or_default();
         report.is_connected_until = recall.is_connected.then_some(now + REPORT_LIFETIME);
         report.has_other_run = has_other_run;
         if !recall.works_without {
@@ -323,7 +361,6 @@ impl Shared {
             // A peer has dialed the address of the member, and has reached this directory.
             report.vouches_until = Some(now + REPORT_LIFETIME);
         }
-        verdict
     }
 
     fn own_answer(&self, witness: &dyn Witness, handshake: Handshake<'_>) -> Answer {

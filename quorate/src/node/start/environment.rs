@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::channel::mpsc;
+use quorate_consensus::Membership;
 use quorate_core::NodeId;
 use quorate_wal::Wal;
 
@@ -32,7 +33,7 @@ impl Environment for TcpAndLog {
         self.network.set_identity(identity);
     }
 
-    fn set_leader(&self, leader: Option<NodeId>, members: Vec<NodeId>) {
+    fn set_leader(&self, leader: Option<NodeId>, members: &Membership) {
         self.network.set_leader(leader, members);
     }
 
