@@ -13,7 +13,7 @@ use quorate_postgres::{Database, migrations};
 
 use self::services::{Saga, Services, plain, undoable};
 use self::stories::{ASLEEP, FOREVER, functions, result, trip, until};
-use crate::lab::{Lab, open, pause, soon};
+use crate::lab::{Lab, holds_soon, open, pause, soon};
 use crate::proxy::{CLAIM, COMMIT, FINISH, Fault, Proxy, WRITE};
 
 /// A database, with the small limits that the stories expect.
@@ -91,6 +91,37 @@ async fn a_restore_under_a_running_replica_parks_its_sagas_once() {
     later.signal("ok", 3).await.unwrap();
     assert_eq!(result(&later).await.unwrap(), 3);
     saga.resume(Resolution::Retry).await.unwrap();
+    assert_eq!(result(&saga).await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn no_saga_runs_while_a_parallel_restore_has_not_reached_the_lineage() {
+    let Some(stage) = Stage::new().await else { return };
+    let Stage { lab, database, .. } = &stage;
+    let sagas = stage.start(functions(&Services::default(), trip)).await;
+    let saga = sagas.submit("trip", "1", FOREVER).await.unwrap();
+    lab.until("select state, step from quorate.open_sagas", "waiting|signal ok").await;
+
+    // A restore adds the constraints after all rows.
+    let dump = lab.server.dump(&lab.name, &["--data-only", "--table=quorate.lineage"]);
+    lab.run("alter table quorate.lineage drop constraint lineage_pkey").await;
+    lab.run("truncate quorate.lineage").await;
+    saga.signal("ok", 2).await.unwrap();
+    assert!(holds_soon(async || !database.problems().is_empty()).await);
+
+    lab.server.restore(&lab.name, &dump);
+    lab.run("alter table quorate.lineage add primary key (is_only)").await;
+    lab.until("select state from quorate.open_sagas", "parked").await;
+}
+
+#[tokio::test]
+async fn sagas_run_after_the_lineage_was_truncated() {
+    let Some(stage) = Stage::new().await else { return };
+    let sagas = stage.start(functions(&Services::default(), trip)).await;
+    stage.lab.run("truncate quorate.lineage").await;
+
+    let saga = sagas.submit("trip", "1", FOREVER).await.unwrap();
+    saga.signal("ok", 2).await.unwrap();
     assert_eq!(result(&saga).await.unwrap(), 2);
 }
 

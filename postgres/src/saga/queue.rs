@@ -50,6 +50,8 @@ pub(super) struct Loaded {
     pub(super) inbox: Inbox,
     /// Whether it comes from a dump, and has not been parked for that. See `restored.rs`.
     pub(super) is_restored: bool,
+    /// Whether the row of `lineage` is missing, without which `is_restored` says nothing.
+    pub(super) lacks_lineage: bool,
     pub(super) saga: Result<Saga, RestoreError>,
 }
 
@@ -132,6 +134,7 @@ pub(super) async fn load(
             age: Duration::try_from_secs_f64(age.unwrap_or_default()).unwrap_or_default(),
             inbox: Inbox::from_row(&row)?,
             is_restored: row.try_get("is_restored")?,
+            lacks_lineage: row.try_get("lacks_lineage")?,
             saga,
         };
         sagas.insert(id, loaded);
@@ -256,6 +259,8 @@ const LOAD: &str = "
             --+         or submitted_at < began_at
             --+         and token < (extract(epoch from began_at) * 1000000)::bigint)
             as is_restored,
+        false --+ or not exists (select from {schema}.lineage)
+            as lacks_lineage,
         coalesce(c.changes, '{}') as changes,
         c.count = change_count and coalesce(c.last + 1, 0) = change_count as is_complete
     from {schema}.saga_queue q left join lateral (

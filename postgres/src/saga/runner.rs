@@ -266,6 +266,10 @@ impl Runner {
         let mut rows = queue::load(tx, &ids, &self.context.rules, self.now()).await?;
         let read_at = self.now();
 
+        if rows.values().any(|row| row.lacks_lineage) {
+            // The claims stay queued, so the next round loads them again.
+            return restored::recreate_lineage(tx).await;
+        }
         if rows.values().any(|row| row.is_restored) {
             restored::park(tx).await?;
             rows.retain(|_, row| !row.is_restored);
