@@ -74,6 +74,7 @@ impl Shared {
 
         // The parts need the address of a new host to add it, so the host comes first.
         let has_main_part = self.context.config.main_part.is_some();
+        // This guard keeps a new host among the hosts until the change ends.
         let mut _joining = None;
         match &change {
             MemberChange::Add { node, address } => {
@@ -98,7 +99,7 @@ impl Shared {
 
         let report = self.change_parts(&change, selection, &statuses).await?;
         if let MemberChange::Add { node, .. } = change {
-            // A host that does not answer shows in its status if it still refuses work.
+            // Undo an earlier `Leave`. If this fails, the host's status shows that it refuses work.
             _ = self.call::<()>(node, &Request::Stay, START_WITHIN).await;
         }
 
@@ -157,7 +158,7 @@ impl Shared {
         let mut parts = self.attached();
         parts.retain(|it| selection.includes(it.part.name()) && it.exit_result().is_none());
 
-        // Local parts come first (`false < true`), so their refusal precedes any stop of writes.
+        // Local parts may refuse, so ask them first (`false < true`), before others stop writes.
         parts.sort_by_key(|attached| attached.part.0.kind.members != Members::Local);
         for Attached { part, operations } in parts {
             if let Err(reason) = operations.prepare_removal().await
@@ -354,8 +355,9 @@ impl Shared {
         let local = catalog.local_parts().filter(|part| part.node == node);
         let mut names: BTreeSet<String> = local.map(|part| part.name.to_owned()).collect();
         for Attached { part, operations } in self.attached() {
-            let own = statuses.live_part(part.node(), part.name());
-            if operations.acknowledges_alone() && own.is_ok_and(|it| it.members.contains(&node)) {
+            let own_status = statuses.live_part(part.node(), part.name());
+            let is_member = own_status.is_ok_and(|status| status.members.contains(&node));
+            if is_member && operations.acknowledges_alone() {
                 names.insert(part.name().to_owned());
             }
         }

@@ -221,15 +221,15 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
             status.set_unready("its disk is full");
         }
 
-        let mut copy = status.clone();
-        let described = self.running.at_once(move |core, application| {
-            F::describe(core, application, &mut copy);
-            copy
-        });
+        // The core may stop before it runs the command.
+        let mut fallback = status.clone();
+        fallback.set_unready("it is stopping");
 
-        // `status` is only the fallback, for a core that stops before it runs the command.
-        status.set_unready("it is stopping");
-        described.map(|described| described.unwrap_or(status)).boxed()
+        let described = self.running.at_once(move |core, application| {
+            F::describe(core, application, &mut status);
+            status
+        });
+        described.map(|described| described.unwrap_or(fallback)).boxed()
     }
 
     fn metrics(&self) -> BoxFuture<'_, String> {
@@ -253,7 +253,7 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
 
     fn prepare_removal(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
-            self.running.at_once(F::prepare_removal).await.map_err(|error| error.to_string())??;
+            self.running.at_once(F::prepare_removal).await.map_err(|_| "it has stopped")??;
             self.family.hand_over().await
         })
     }
@@ -265,9 +265,12 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
     fn handle_new_hosts(&self) {
         self.family.handle_new_hosts();
 
-        // A host that has restarted since its removal, or was down then, has no request to leave.
+        // `Leave` is not stored, and a host that was down never received it. So ask the catalog.
         let is_removed = self.running.environment().part().is_some_and(Part::is_host_removed);
-        match (self.was_removed.swap(is_removed, Ordering::Relaxed), is_removed) {
+        let was_removed = self.was_removed.swap(is_removed, Ordering::Relaxed);
+
+        // A command runs even if its receiver is dropped.
+        match (was_removed, is_removed) {
             (false, true) => drop(self.running.at_once(F::prepare_removal)),
             (true, false) => drop(self.running.at_once(F::cancel_removal)),
             _ => {}

@@ -4,7 +4,7 @@
 //! create set-aside.tmp --> move the files into it --> rename it to set-aside-N
 //! ```
 //!
-//! Half of a log does not open, so each start first finishes an interrupted move.
+//! A partly moved log cannot be opened, so each start first finishes an interrupted move.
 
 use std::io;
 use std::path::PathBuf;
@@ -44,7 +44,8 @@ impl DataDir {
         Ok(self.path().join(name))
     }
 
-    /// Finishes a call of [`set_aside`](Self::set_aside) that a crash has interrupted.
+    /// Finishes a call of [`set_aside`](Self::set_aside) that a crash has interrupted. Entries
+    /// that `is_data` does not select stay, even if the interrupted call would have moved them.
     pub fn resume_set_aside(&self, is_data: impl Fn(&str) -> bool) -> io::Result<()> {
         if self.place().has(UNFINISHED)? {
             self.set_aside(is_data)?;
@@ -61,7 +62,7 @@ pub(super) struct SetAside {
 }
 
 impl SetAside {
-    /// Blocks.
+    /// Returns whether the operator has deleted them. Blocks on disk I/O.
     pub(super) fn is_deleted(&self) -> bool {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         matches!(self.root.has(&name), Ok(false))
@@ -82,4 +83,5 @@ fn belongs_to_log(name: &str) -> bool {
 }
 
 const PREFIX: &str = "set-aside";
+/// Starts with `PREFIX`, so that it is never moved itself.
 const UNFINISHED: &str = "set-aside.tmp";
