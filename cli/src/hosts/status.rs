@@ -156,7 +156,10 @@ impl Overview {
                 all.push((host.node, line));
             }
             for part in &host.parts {
-                for line in lines(&part.unreachable, &part.warnings) {
+                // The failures already have the reason of a part that is not ready.
+                let mut warnings = part.warnings.clone();
+                warnings.retain(|warning| part.reason.as_ref() != Some(warning));
+                for line in lines(&part.unreachable, &warnings) {
                     all.push((host.node, format!("{}: {line}", part.name)));
                 }
             }

@@ -26,6 +26,11 @@ impl<D: Disk> Run<D> {
                 "It is rebuilt once the other nodes work without it. If they cannot,"
             }
             RollbackKind::OldCopy => "If its newer directory is lost,",
+            RollbackKind::Forked if self.config.on_rollback == OnRollback::Rebuild => {
+                "It has run with these files, so acknowledged writes may be missing: copy the \
+                 directories of both nodes. If that node reports two histories, follow its remedy. \
+                 If the other nodes work, start this one on an empty directory. Otherwise,"
+            }
             RollbackKind::Forked => {
                 "It has run with these files, so acknowledged writes may be missing: copy the \
                  directories of both nodes. If that node reports two histories, follow its remedy. \
