@@ -41,6 +41,7 @@ mod part;
 mod part_file;
 mod preamble;
 mod reconcile;
+mod rejoin;
 mod restore;
 mod root;
 mod router;

@@ -3,6 +3,7 @@
 mod accidents;
 mod members;
 mod real_time;
+mod rejoin;
 mod sagas;
 #[cfg(feature = "toml")]
 mod upgrades;

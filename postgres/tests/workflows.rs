@@ -208,7 +208,7 @@ async fn a_timeout_of_a_held_saga_does_not_overtake_a_stored_signal() {
     until(&saga, "at hanging").await;
     saga.signal("ok", 1).await.unwrap();
 
-    assert!(crate::lab::holds_soon(async || services.effects().contains(' ')).await);
+    assert!(holds_soon(async || services.effects().contains(' ')).await);
     stage.lab.until("select change_count >= 4 from quorate.saga_queue", "t").await;
     let history = saga.history().await.unwrap();
     let times = Vec::from_iter(history.iter().filter(|it| it.name == "ok").filter_map(|it| it.at));

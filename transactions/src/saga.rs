@@ -606,4 +606,5 @@ impl Protocol for Executor {
 /// The uptime is logged at most this many times per retention period.
 const UPTIME_RECORDS: u32 = 64;
 
-const LEAVING: &str = "this host is being removed: finish that and stop it, or add it again";
+const LEAVING: &str = "this host is being removed, or was removed: stop it \
+                       once `remove` has succeeded, or add it again";

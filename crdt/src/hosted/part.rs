@@ -8,8 +8,10 @@ use futures::future::BoxFuture;
 use quorate_host::PartStatus;
 use quorate_host::internal::{Family, Kind, MemberChange, Members, Value, gauge};
 
-use super::service::{Core, Service};
+use super::members;
+use super::service::{self, Core, Service};
 use super::{Config, Host, NodeId, Replicated, RequestError, StartError};
+use crate::Timestamp;
 use crate::crdt::Value as _;
 
 impl Replicated {
@@ -176,6 +178,17 @@ impl Family<Core, Service> for ReplicatedPart {
 
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { self.apply(change).await.map_err(|error| error.to_string()) })
+    }
+
+    fn learn_member(&self, node: NodeId, address: String) -> BoxFuture<'_, ()> {
+        // This only lets the node connect. The list that it brings has priority.
+        let found = BTreeMap::from([(node, address)]);
+        let written = service::write(&self.0.running, move |core, now, _| {
+            let list = |listed: &mut _| members::list_configured(listed, &found);
+            core.write_named(now, Timestamp::MIN, members::NAME, list)
+        });
+        // After a failure, the host calls again.
+        Box::pin(async { _ = written.await })
     }
 
     fn prepare_removal(_: &mut Core, service: &mut Service) -> Result<(), String> {

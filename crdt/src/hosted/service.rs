@@ -341,6 +341,7 @@ impl Application<Core> for Service {
 const REMOVED: &str =
     "this node was removed: add it again with `add_member` or `quorate add`, or use a new id";
 
-const LEAVING: &str = "this host is being removed: finish that and stop it, or add it again";
+const LEAVING: &str = "this host is being removed, or was removed: stop it \
+                       once `remove` has succeeded, or add it again";
 
 const DISK_FULL: &str = "the disk is full, so the change is lost if the node stops meanwhile";

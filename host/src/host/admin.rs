@@ -122,6 +122,9 @@ impl Shared {
                     }
                     encode(&self.own_survey())
                 }
+                Request::Introduce { node, address } => {
+                    encode(&self.handle_introduction(node, &address).await?)
+                }
                 Request::Claim { part, witness, recalled } => {
                     encode(&self.renew_claim(&part, witness, recalled)?)
                 }

@@ -64,7 +64,7 @@ fn requests_keep_their_bytes() {
     let selection = Selection { is_forced: true, ..Selection::of(&["p"]) };
     let add = MemberChange::Add { node: NodeId(2), address: "a:1".into() };
     let remove = MemberChange::Remove { node: NodeId(2), is_forced: true };
-    let cases: [(&[&[u8]], Request); 12] = [
+    let cases: [(&[&[u8]], Request); 13] = [
         (&[b"\x01\x01"], Request::Survey { has_news: true }),
         (&[b"\x02"], Request::Status),
         (&[b"\x03"], Request::Statuses),
@@ -83,6 +83,10 @@ fn requests_keep_their_bytes() {
         (&[b"\x0a", TWO], Request::Close { session: 2 }),
         (&[b"\x0c\0\0"], Request::Leave { selection: Selection::default() }),
         (&[b"\x0d"], Request::Stay),
+        (
+            &[b"\x0e", TWO, b"\x03a:1"],
+            Request::Introduce { node: NodeId(2), address: "a:1".into() },
+        ),
     ];
     for (fields, request) in cases {
         assert_eq!(read::<Request>(fields), request);

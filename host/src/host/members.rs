@@ -13,9 +13,10 @@ use quorate_core::NodeId;
 
 use super::admin::{AdminError, Request, Selection, Statuses, call, connect};
 use super::bootstrap::list;
+use super::catalog::key_of;
 use super::status::STOPPED;
 use super::tunnel::check_address;
-use super::{Attached, Host, HostStatus, MemberChange, Members, Shared};
+use super::{Attached, Host, HostStatus, MemberChange, Members, Part, Shared};
 
 impl Host {
     /// Adds the running host `node` to the cluster and its parts, or changes the address of a host.
@@ -78,6 +79,7 @@ impl Shared {
         let mut _joining = None;
         match &change {
             MemberChange::Add { node, address } => {
+                self.check_parts(&change, selection).await?;
                 if has_main_part {
                     _joining = Some(self.admit_joining(*node, address));
                 } else {
@@ -90,6 +92,7 @@ impl Shared {
                 if !*is_forced {
                     self.check_majority_without(*node, &statuses)?;
                     self.check_sole_copies(*node, selection, &statuses)?;
+                    self.check_parts(&change, selection).await?;
                 }
                 if statuses.0.get(node).is_some_and(Result::is_ok) {
                     self.ask_to_leave(*node, selection, *is_forced).await?;
@@ -161,7 +164,7 @@ impl Shared {
         // Local parts may refuse, so ask them first (`false < true`), before others stop writes.
         parts.sort_by_key(|attached| attached.part.0.kind.members != Members::Local);
         for Attached { part, operations } in parts {
-            if let Err(reason) = operations.prepare_removal().await
+            if let Err(reason) = operations.prepare_removal().await.and(self.check_directory(&part))
                 && !selection.is_forced
             {
                 self.stay().await;
@@ -171,6 +174,22 @@ impl Shared {
                     part.name()
                 ));
             }
+        }
+        Ok(())
+    }
+
+    /// Fails if a local part runs without its latest directory, whose open work it cannot see.
+    fn check_directory(&self, part: &Part) -> Result<(), String> {
+        if part.0.kind.members != Members::Local {
+            return Ok(());
+        }
+
+        let key = key_of(part.name(), part.0.kind, part.node());
+        let is_missing =
+            part.0.hold.is_held() && self.context.catalog.lock().parts.contains_key(&key);
+        let directory = part.0.directory.lock().clone();
+        if is_missing || directory.is_some_and(|it| it.rollback().is_some()) {
+            return Err(NOT_THE_LATEST_DIRECTORY.to_owned());
         }
         Ok(())
     }
@@ -274,11 +293,14 @@ impl Shared {
         }
 
         // Prefer a ready member, and then one other than `node`: a member that removes itself stops
-        // before it can answer.
+        // before it can answer. One that has never heard of `node` would take its removal for a
+        // repeat, and check nothing.
         let members = statuses
             .of_part(name)
             .filter(|(host, part)| part.is_live && part.members.contains(host));
-        let best = members.max_by_key(|(host, part)| (part.is_ready, *host != node));
+        let best = members.max_by_key(|(host, part)| {
+            (part.is_ready, *host != node, part.members.contains(&node))
+        });
         let (member, _) =
             best.ok_or("no member runs it; delete the directory of a retired part")?;
         let request = Request::ChangePart { part: name.to_owned(), change: change.clone() };
@@ -316,7 +338,11 @@ impl Shared {
             || self.context.config.peers.contains_key(&node)
             || self.context.catalog.lock().hosts.contains_key(&node);
         let mut parts = statuses.0.values().flatten().flat_map(|host| &host.parts);
-        if !was_host && !parts.any(|part| part.members.contains(&node)) {
+        let is_member = parts.any(|part| part.members.contains(&node));
+
+        // Without a majority, this host may have missed that `node` was added. It could then check
+        // none of its parts.
+        if !(was_host || is_member && self.view().reaches_majority()) {
             return Err(format!("{node} is not a host: the hosts are {}", list(&hosts)));
         }
         Ok(())
@@ -373,6 +399,26 @@ impl Shared {
         ))
     }
 
+    /// Lets the selected parts of this host refuse `change` while no part has applied it.
+    async fn check_parts(
+        &self,
+        change: &MemberChange,
+        selection: &Selection,
+    ) -> Result<(), String> {
+        for Attached { part, operations } in self.attached() {
+            if !selection.includes(part.name()) {
+                continue;
+            }
+
+            // If the part hangs here, another member may still be able to apply the change.
+            let checking = operations.check_change(change.clone());
+            if let Some(Err(reason)) = self.context.runtime.within(CHECK_WITHIN, checking).await {
+                return Err(format!("`{}` refuses, so nothing has changed: {reason}", part.name()));
+            }
+        }
+        Ok(())
+    }
+
     /// Saves the change in the catalog, and waits for the reachable hosts to copy it, because the
     /// operator may shut this host down next.
     async fn store_change(self: &Arc<Self>, change: &MemberChange) -> Result<(), String> {
@@ -398,6 +444,12 @@ fn outcome_of(change: &MemberChange) -> String {
 fn data_stays(node: NodeId) -> String {
     format!("the data of {node} stays in its directory")
 }
+
+const NOT_THE_LATEST_DIRECTORY: &str = "its directory is empty or an old copy: start the host on \
+                                        the latest one, or use force to give that data up";
+
+/// Enough for a part to wait out a few election timeouts.
+const CHECK_WITHIN: Duration = Duration::from_secs(10);
 
 /// Enough for an empty host to open its parts. A mistyped address costs this time.
 const START_WITHIN: Duration = Duration::from_secs(5);

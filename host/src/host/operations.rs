@@ -77,10 +77,21 @@ pub trait Operations: Send + Sync + 'static {
         ready(String::new()).boxed()
     }
 
+    /// Fails if the part would refuse `change`. Called at the coordinator before any part changes.
+    fn check_change(&self, _: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        ready(Ok(())).boxed()
+    }
+
     /// Applies a membership change, and waits until it is complete. Called at one member, and only
     /// for [`Members::Managed`].
     fn change(&self, _: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         ready(Ok(())).boxed()
+    }
+
+    /// Tells a part with [`Members::Managed`] of a member that it does not dial, with its address.
+    /// The part must ignore a node that it knows to be removed.
+    fn learn_member(&self, _: NodeId, _: String) -> BoxFuture<'_, ()> {
+        ready(()).boxed()
     }
 
     /// Returns whether a member acknowledges writes before any peer has them.

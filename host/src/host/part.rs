@@ -218,6 +218,11 @@ impl Part {
         self.0.host.config.is_main_part(self.name())
     }
 
+    /// Returns whether `node` is among the peers that the part has set.
+    pub(super) fn dials(&self, node: NodeId) -> bool {
+        self.0.dialed.lock().addresses.contains_key(&node)
+    }
+
     pub(super) fn release(&self) {
         self.0.hold.release();
         // Every attempt to connect has failed during the hold, so skip the accumulated backoff.

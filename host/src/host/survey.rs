@@ -99,6 +99,8 @@ impl Shared {
             }
 
             self.reconcile().await;
+            self.introduce_host().await;
+            self.find_unknown_members().await;
             self.collect_claims().await;
             self.forget_deleted_parts().await;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt as _, ready, select};
-use quorate_core::{Protocol, Wire};
+use quorate_core::{NodeId, Protocol, Wire};
 use quorate_transport::Application;
 use quorate_wal::data_dir::OnRollback;
 
@@ -56,6 +56,11 @@ pub trait Family<P, A>: Send + Sync + 'static {
     /// See [`Operations::change`].
     fn change(&self, _: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         ready(Ok(())).boxed()
+    }
+
+    /// See [`Operations::learn_member`].
+    fn learn_member(&self, _: NodeId, _: String) -> BoxFuture<'_, ()> {
+        ready(()).boxed()
     }
 
     /// See [`Operations::handle_new_hosts`].
@@ -245,6 +250,10 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
 
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         self.family.change(change)
+    }
+
+    fn learn_member(&self, node: NodeId, address: String) -> BoxFuture<'_, ()> {
+        self.family.learn_member(node, address)
     }
 
     fn acknowledges_alone(&self) -> bool {

@@ -1,5 +1,6 @@
 //! Old copies of the directory of `Sagas`, which no peer replicates.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -242,6 +243,28 @@ fn a_host_whose_sagas_have_failed_is_not_removed_without_force() {
     assert!(!world.part(&first.host, "sagas").is_live);
 
     assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "data in `sagas`");
+}
+
+#[test]
+fn a_host_on_an_old_or_empty_directory_of_sagas_is_not_removed_without_force() {
+    for is_empty in [false, true] {
+        let world = World::new(11);
+        let peers = [2, 3].map(|id| world.start(first_config(id)));
+        let _before = Machine::start(&world, Steps::Hang);
+        world.crash(1);
+        let copy = if is_empty { BTreeMap::new() } else { files_of(&world.disk(1, "sagas")) };
+
+        let first = Machine::start(&world, Steps::Hang);
+        world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
+        world.pass(12);
+        world.lose(1, &["sagas"]);
+        for (name, bytes) in &copy {
+            world.disk(1, "sagas").install(name, bytes);
+        }
+
+        let _without_the_saga = Machine::start(&world, Steps::Hang);
+        assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "empty or an old copy");
+    }
 }
 
 #[test]

@@ -40,6 +40,9 @@ pub trait Ranges: Clone + Send + Sync + 'static {
         patience: Duration,
     ) -> impl Future<Output = Result<Bytes, ClientError>> + Send;
 
+    /// Refuses the addition or removal of `node` if that is bound to fail. Changes nothing.
+    fn check_change(&self, node: NodeId, is_added: bool) -> BoxFuture<'_, Result<(), ClientError>>;
+
     /// Adds `node`, or removes it if there is no address.
     fn change(
         &self,
@@ -198,6 +201,10 @@ impl<R: Ranges> Backend for Sharded<R> {
                 self.resources.backups.piece(backup, piece).await
             }
         }
+    }
+
+    fn check_change(&self, node: NodeId, is_added: bool) -> BoxFuture<'_, Result<(), ClientError>> {
+        self.ranges.check_change(node, is_added)
     }
 
     async fn status(&self) -> Result<Status, ReadError> {

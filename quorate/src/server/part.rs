@@ -189,6 +189,20 @@ impl<B: Backend> Operations for NodeOperations<B> {
         })
     }
 
+    fn check_change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        let checking = match change {
+            MemberChange::Add { node, .. } => self.backend.check_change(node, true),
+            MemberChange::Remove { node, .. } => self.backend.check_change(node, false),
+        };
+        Box::pin(async {
+            match checking.await {
+                Err(ClientError::Refused { reason }) => Err(reason),
+                // If this node has stopped, another member applies the change.
+                Ok(()) | Err(_) => Ok(()),
+            }
+        })
+    }
+
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         let changing = match change {
             MemberChange::Add { node, address } => {

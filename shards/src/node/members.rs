@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use quorate::{ClientError, NodeId};
+use quorate_core::Timer as _;
 
 use super::Node;
 use crate::catalog::{Catalog, Edit, NODES_MAX, Stage};
-use crate::layout::{KEY_BYTES_MAX, check_size};
+use crate::layout::{KEY_BYTES_MAX, Layout, check_size};
 use crate::relay::narrow;
 use crate::request::{Extent, Read};
 
@@ -36,7 +37,7 @@ impl Node {
                 !is_new || self.inspect(move |relay| relay.is_working(node)).await == Ok(true);
             let member = catalog.members.get(&node).cloned().unwrap_or_default();
             if member.stage != Stage::Added {
-                return Err(refused(format!("{id} was removed: give the machine a new id")));
+                return Err(was_removed(id));
             } else if !catalog.has_room_for(node) {
                 return Err(refused(format!("a cluster has at most {NODES_MAX} nodes")));
             } else if member.address == address && member.number > 0 && has_joined {
@@ -65,12 +66,33 @@ impl Node {
         {
             self.check_quorums(node).await?;
             if !can_spare || !catalog.can_spare(node, layout) {
-                let replicas = layout.replicas;
-                return Err(refused(format!(
-                    "a range needs {replicas} nodes: add or start one first"
-                )));
+                return Err(too_few_nodes(layout));
             }
             catalog = self.try_edit(Edit::Leave { node }).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a change that `add` or `remove` would refuse, as far as this node can tell.
+    pub(super) async fn check_change(&self, id: NodeId, is_added: bool) -> Result<(), ClientError> {
+        let node = narrow(id).map_err(refused)?;
+        if is_added {
+            let stage = self.inspect(move |relay| Some(relay.catalog.members.get(&node)?.stage));
+            return match stage.await? {
+                None | Some(Stage::Added) => Ok(()),
+                Some(_) => Err(was_removed(id)),
+            };
+        }
+        self.check_quorums(node).await?;
+
+        // Another member may have added a node a moment ago.
+        let config = &self.setup.config;
+        let deadline = self.runtime().now() + config.election_timeout.end;
+        while !self.inspect(move |relay| relay.can_spare(node)).await? {
+            if self.runtime().now() >= deadline {
+                return Err(too_few_nodes(self.setup.layout));
+            }
+            self.runtime().sleep(config.heartbeat_interval).await;
         }
         Ok(())
     }
@@ -85,6 +107,14 @@ impl Node {
         self.runtime().sleep(self.setup.config.heartbeat_interval).await;
         self.inspect(|relay| relay.catalog.clone()).await.map_err(|_| ClientError::Unknown)
     }
+}
+
+fn was_removed(id: NodeId) -> ClientError {
+    refused(format!("{id} was removed: give the machine a new id"))
+}
+
+fn too_few_nodes(layout: Layout) -> ClientError {
+    refused(format!("a range needs {} nodes: add or start one first", layout.replicas))
 }
 
 const fn refused(reason: String) -> ClientError {

@@ -196,6 +196,10 @@ impl Ranges for Remote {
         }
     }
 
+    fn check_change(&self, node: NodeId, is_added: bool) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(self.0.check_change(node, is_added))
+    }
+
     async fn change(&self, node: NodeId, address: Option<String>) -> Result<(), ClientError> {
         self.check_joined().await?;
         match address {

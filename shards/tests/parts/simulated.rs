@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate::internal::{attach, open_part};
 use quorate::{Host, Machine, Node, NodeId, OnDisk, Query as _, recover_alone, restore};
 use quorate_coordination::{ConsistentCore, WorkQueue};
+use quorate_host::AdminError;
 use quorate_host::internal::AnyRuntime;
 use quorate_redb::Redb;
 use quorate_sim::Bandwidth;
@@ -120,6 +121,32 @@ fn each_kind_follows_the_replacement_of_a_host() {
         world.run(fourth.1.add(1)).unwrap();
         assert_eq!(world.run(first.1.count()).unwrap(), 2, "{kind:?}");
     }
+}
+
+#[test]
+fn a_change_that_shards_refuse_reaches_no_other_part() {
+    let world = World::new(7);
+    let start_both = |id| {
+        let (host, node) = start(&world, id, Kind::Node);
+        let shards = world.run(Kind::Shards.open(&host)).unwrap();
+        (host, node, shards)
+    };
+    let [(first, _, shards), _second, _third] = [1, 2, 3].map(start_both);
+    world.run(shards.add(0)).unwrap();
+    let assert_refused = |outcome: Result<String, AdminError>, reason: &str| {
+        let error = outcome.unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+
+        let status = world.run(first.status());
+        assert_eq!(status.hosts.len(), 3, "{status}");
+        assert!(status.parts.iter().all(|part| part.members.len() == 3), "{status:?}");
+    };
+    assert_refused(world.run(first.remove(NodeId(3))), "a range needs 3 nodes");
+
+    let _fourth = start_both(4);
+    world.run(first.add(NodeId(4), address(4))).unwrap();
+    world.run(first.remove(NodeId(3))).unwrap();
+    assert_refused(world.run(first.add(NodeId(3), address(3))), "give the machine a new id");
 }
 
 #[test]

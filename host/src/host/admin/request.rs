@@ -16,6 +16,7 @@
 //! Claim        u8 11 | part | u64 node | claim   claim
 //! Leave        u8 12 | selection
 //! Stay         u8 13
+//! Introduce    u8 14 | u64 node | address
 //!
 //! change      u8 0 | u64 node | address, or u8 1 | u64 node | bool is forced
 //! selection   list of names | bool is forced
@@ -59,6 +60,8 @@ pub(crate) enum Request {
     Leave { selection: Selection },
     /// Undoes `Leave`.
     Stay,
+    /// Asks the receiver to survey a host that it does not know. See `rejoin.rs`.
+    Introduce { node: NodeId, address: String },
 }
 
 impl Request {
@@ -124,6 +127,11 @@ impl Wire for Request {
                 selection.encode(out);
             }
             Self::Stay => out.put_u8(13),
+            Self::Introduce { node, address } => {
+                out.put_u8(14);
+                node.0.encode(out);
+                address.encode(out);
+            }
         }
     }
 
@@ -152,6 +160,7 @@ impl Wire for Request {
             },
             12 => Self::Leave { selection: Selection::decode(input)? },
             13 => Self::Stay,
+            14 => Self::Introduce { node: take_node(input)?, address: String::decode(input)? },
             found => return Err(DecodeError::UnknownKind { field: "request", found }),
         })
     }

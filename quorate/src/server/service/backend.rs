@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
+use quorate_core::NodeId;
 
 use super::Authorizer;
 use crate::node::dispatcher::Progress;
@@ -31,6 +32,15 @@ pub(crate) trait Backend: Send + Sync + 'static {
         call: Call,
         client: SocketAddr,
     ) -> impl Future<Output = Result<Answer, ClientError>> + Send;
+
+    /// Refuses the addition or removal of `node` if that is bound to fail. Changes nothing.
+    fn check_change(
+        &self,
+        _node: NodeId,
+        _is_added: bool,
+    ) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(async { Ok(()) })
+    }
 
     fn status(&self) -> impl Future<Output = Result<Status, ReadError>> + Send;
 
