@@ -181,7 +181,8 @@ impl Family<Core, Service> for ReplicatedPart {
     }
 
     fn learn_member(&self, node: NodeId, address: String) -> BoxFuture<'_, ()> {
-        // This only lets the node connect. The list that it brings has priority.
+        // The node may then connect. With the least timestamp, any other listing wins, including a
+        // removal.
         let found = BTreeMap::from([(node, address)]);
         let written = service::write(&self.0.running, move |core, now, _| {
             let list = |listed: &mut _| members::list_configured(listed, &found);

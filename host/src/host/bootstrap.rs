@@ -352,12 +352,7 @@ impl View {
         willing.map(|survey| survey.node).min() == Some(self.own.node)
     }
 
-    /// Returns whether this host and the peers that answer are a majority of the hosts.
-    pub(super) fn reaches_majority(&self) -> bool {
-        2 * self.silent_hosts().len() < self.hosts.len()
-    }
-
-    fn silent_hosts(&self) -> BTreeSet<NodeId> {
+    pub(super) fn silent_hosts(&self) -> BTreeSet<NodeId> {
         let answered = self.surveys().map(|survey| survey.node).collect();
         self.hosts.difference(&answered).copied().collect()
     }

@@ -91,8 +91,11 @@ impl Shared {
                 self.check_removal(*node, &statuses)?;
                 if !*is_forced {
                     self.check_majority_without(*node, &statuses)?;
+                }
+                // Force does not help here, so this precedes the refusal that suggests it.
+                self.check_parts(&change, selection).await?;
+                if !*is_forced {
                     self.check_sole_copies(*node, selection, &statuses)?;
-                    self.check_parts(&change, selection).await?;
                 }
                 if statuses.0.get(node).is_some_and(Result::is_ok) {
                     self.ask_to_leave(*node, selection, *is_forced).await?;
@@ -164,7 +167,8 @@ impl Shared {
         // Local parts may refuse, so ask them first (`false < true`), before others stop writes.
         parts.sort_by_key(|attached| attached.part.0.kind.members != Members::Local);
         for Attached { part, operations } in parts {
-            if let Err(reason) = operations.prepare_removal().await.and(self.check_directory(&part))
+            let prepared = operations.prepare_removal().await;
+            if let Err(reason) = prepared.and_then(|()| self.check_directory(&part))
                 && !selection.is_forced
             {
                 self.stay().await;
@@ -292,9 +296,8 @@ impl Shared {
             return Ok(data_stays(node));
         }
 
-        // Prefer a ready member, and then one other than `node`: a member that removes itself stops
-        // before it can answer. One that has never heard of `node` would take its removal for a
-        // repeat, and check nothing.
+        // Prefer, in this order: a ready member; one other than `node`, which would stop before it
+        // answers; one that lists `node`, because any other takes a removal for a repeat.
         let members = statuses
             .of_part(name)
             .filter(|(host, part)| part.is_live && part.members.contains(host));
@@ -338,28 +341,29 @@ impl Shared {
             || self.context.config.peers.contains_key(&node)
             || self.context.catalog.lock().hosts.contains_key(&node);
         let mut parts = statuses.0.values().flatten().flat_map(|host| &host.parts);
-        let is_member = parts.any(|part| part.members.contains(&node));
-
-        // Without a majority, this host may have missed that `node` was added. It could then check
-        // none of its parts.
-        if !(was_host || is_member && self.view().reaches_majority()) {
+        if !was_host && !parts.any(|part| part.members.contains(&node)) {
             return Err(format!("{node} is not a host: the hosts are {}", list(&hosts)));
         }
         Ok(())
     }
 
-    /// Refuses to remove a reachable host unless a majority of the remaining ones is reachable.
-    /// Raft checks this too, but by then other parts would already have removed the host.
+    /// Refuses a removal unless a majority of the remaining hosts is reachable. Raft checks this
+    /// too, but by then other parts would already have removed the host. And a host in a minority
+    /// may have missed which parts `node` has.
     fn check_majority_without(&self, node: NodeId, statuses: &Statuses) -> Result<(), String> {
+        let is_repeat =
+            self.context.catalog.lock().hosts.get(&node).is_some_and(|it| it.is_removed);
         let is_reachable = |host: &NodeId| statuses.0.get(host).is_some_and(Result::is_ok);
         let mut remaining = self.context.hosts();
         remaining.remove(&node);
 
         let silent: BTreeSet<NodeId> =
             remaining.iter().copied().filter(|host| !is_reachable(host)).collect();
-        if is_reachable(&node) && silent.len() * 2 >= remaining.len() {
+        if !is_repeat && silent.len() * 2 >= remaining.len() {
             let silent = list(&silent);
-            return Err(format!("no majority would run without {node}: start or remove {silent}"));
+            let remedy =
+                if is_reachable(&node) { "start or remove" } else { "use force, or start" };
+            return Err(format!("no majority would run without {node}: {remedy} {silent}"));
         }
         Ok(())
     }
@@ -381,8 +385,11 @@ impl Shared {
         let local = catalog.local_parts().filter(|part| part.node == node);
         let mut names: BTreeSet<String> = local.map(|part| part.name.to_owned()).collect();
         for Attached { part, operations } in self.attached() {
-            let own_status = statuses.live_part(part.node(), part.name());
-            let is_member = own_status.is_ok_and(|status| status.members.contains(&node));
+            // This host may have missed that `node` was added.
+            let is_member = statuses.of_part(part.name()).any(|(host, status)| {
+                status.members.contains(&node)
+                    && (host == part.node() || status.members.contains(&host))
+            });
             if is_member && operations.acknowledges_alone() {
                 names.insert(part.name().to_owned());
             }

@@ -88,7 +88,7 @@ pub trait Operations: Send + Sync + 'static {
         ready(Ok(())).boxed()
     }
 
-    /// Tells a part with [`Members::Managed`] of a member that it does not dial, with its address.
+    /// Tells a part that acknowledges alone of a member that it does not dial, with its address.
     /// The part must ignore a node that it knows to be removed.
     fn learn_member(&self, _: NodeId, _: String) -> BoxFuture<'_, ()> {
         ready(()).boxed()

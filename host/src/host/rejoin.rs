@@ -6,29 +6,30 @@
 //! 1. An added host introduces itself to each peer whose catalog lacks it.
 //! 2. A host tells its parts about the unknown hosts that count them as members.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_core::NodeId;
 
 use super::admin::Request;
-use super::bootstrap::View;
+use super::bootstrap::{View, list};
 use super::survey::ANSWER_WITHIN;
 use super::tunnel::check_address;
-use super::{Attached, HostStatus, Members, Shared};
+use super::{Attached, HostStatus, Shared};
 
 impl Shared {
-    /// Asks the peers that do not know this host to survey it.
+    /// Asks the peers that have missed the addition of this host to survey it.
     pub(super) async fn introduce_host(self: &Arc<Self>) {
-        let View { own, answers, .. } = self.view();
-        let Some(entry) = own.catalog.hosts.get(&own.node).filter(|it| !it.is_removed) else {
-            return;
-        };
+        let view = self.view();
+        let node = view.own.node;
+        let Some(entry) = view.own.catalog.hosts.get(&node) else { return };
 
-        let request = Request::Introduce { node: own.node, address: entry.address.clone() };
-        let unaware = answers.values().filter(|it| !it.catalog.hosts.contains_key(&own.node));
+        let request = Request::Introduce { node, address: entry.address.clone() };
+        let peers = view.unaware_peers().into_iter();
         // After a failure, the next round tries again.
-        join_all(unaware.map(|peer| self.call::<()>(peer.node, &request, ANSWER_WITHIN))).await;
+        join_all(peers.map(|peer| self.call::<()>(peer, &request, ANSWER_WITHIN))).await;
     }
 
     /// Merges the catalog of a host that has introduced itself.
@@ -37,8 +38,11 @@ impl Shared {
         node: NodeId,
         address: &str,
     ) -> Result<(), String> {
-        // The caller may be a clone of this cluster, which must not change one that works.
-        if self.view().reaches_majority() {
+        // The caller may belong to a clone of this cluster, or to the cluster before a restore. So
+        // believe it only without a majority, and only if it explains why each peer is silent.
+        let view = self.view();
+        let silent = view.silent_hosts();
+        if 2 * silent.len() < view.hosts.len() {
             return Ok(());
         }
         if !self.context.has_user_transport {
@@ -47,11 +51,13 @@ impl Shared {
 
         let has_news = false;
         let theirs = self.ask_at(node, address, has_news).await?.catalog;
-        let merged = self.edit_catalog(move |catalog| {
-            if catalog.identity.is_some() && catalog.identity == theirs.identity {
-                catalog.merge(&theirs);
-            }
-        });
+        let is_removed = |host| theirs.hosts.get(host).is_some_and(|entry| entry.is_removed);
+        let identity = view.own.catalog.identity;
+        if identity.is_none() || identity != theirs.identity || !silent.iter().all(is_removed) {
+            return Ok(());
+        }
+
+        let merged = self.edit_catalog(move |catalog| catalog.merge(&theirs));
         merged.await.map_err(|error| error.to_string())
     }
 
@@ -59,7 +65,8 @@ impl Shared {
     pub(super) async fn find_unknown_members(self: &Arc<Self>) {
         let view = self.view();
         let mut parts = self.attached();
-        parts.retain(|it| it.part.0.kind.members == Members::Managed && !it.part.0.hold.is_held());
+        // A part with Raft learns of its members from its leader.
+        parts.retain(|it| it.operations.acknowledges_alone() && !it.part.0.hold.is_held());
 
         let mut checks = Vec::new();
         for attached in &parts {
@@ -68,14 +75,14 @@ impl Shared {
             checks.extend(unknown.map(|host| self.learn_if_member(attached, host)));
         }
         // A part that hangs must not stop the surveys.
-        self.context.runtime.within(ANSWER_WITHIN, join_all(checks)).await;
+        self.context.runtime.within(LEARN_WITHIN, join_all(checks)).await;
     }
 
-    /// A host does not become a member by running the part, so this asks for its own list.
+    /// Tells the part about `host` if the part at `host` is ready, and lists both as members.
+    /// Running the part does not make a host its member.
     async fn learn_if_member(self: &Arc<Self>, attached: &Attached, host: NodeId) {
         let Attached { part, operations } = attached;
-        let Ok(status) = self.call::<HostStatus>(host, &Request::Status, ANSWER_WITHIN).await
-        else {
+        let Ok(status) = self.call::<HostStatus>(host, &Request::Status, LEARN_WITHIN).await else {
             return;
         };
         let Some(theirs) = status.parts.iter().find(|it| it.name == part.name()) else { return };
@@ -89,3 +96,26 @@ impl Shared {
         }
     }
 }
+
+impl View {
+    /// Returns a warning while peers have missed the addition of this host.
+    pub(super) fn why_unknown(&self) -> Option<String> {
+        let peers = self.unaware_peers();
+        (!peers.is_empty()).then(|| {
+            format!(
+                "this host is unknown at {}: add it to `[peers]` there, and restart",
+                list(&peers)
+            )
+        })
+    }
+
+    fn unaware_peers(&self) -> BTreeSet<NodeId> {
+        let node = self.own.node;
+        let own_entry = self.own.catalog.hosts.get(&node).filter(|entry| !entry.is_removed);
+        let unaware = self.answers.values().filter(|it| it.catalog.hosts.get(&node) < own_entry);
+        unaware.map(|answer| answer.node).collect()
+    }
+}
+
+/// A host needs up to 8 s for its status if one of its other parts hangs.
+const LEARN_WITHIN: Duration = Duration::from_secs(10);

@@ -151,6 +151,7 @@ impl Shared {
         }
         let view = self.view();
         warnings.extend(view.why_not_established());
+        warnings.extend(view.why_unknown());
 
         // Compare the backups again, because some peers may have been down when the part started.
         for part in self.active_parts().iter().filter(|part| part.0.must_match_backup) {

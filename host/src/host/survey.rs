@@ -99,10 +99,10 @@ impl Shared {
             }
 
             self.reconcile().await;
-            self.introduce_host().await;
-            self.find_unknown_members().await;
             self.collect_claims().await;
             self.forget_deleted_parts().await;
+            self.introduce_host().await;
+            self.find_unknown_members().await;
 
             let pause = exponential_backoff(PAUSE_MIN, PAUSE_MAX, quiet_rounds);
             let woken = self.context.runtime.within(pause, self.surveyor.wake.notified()).await;

@@ -92,29 +92,36 @@ fn it_is_not_asked_to_remove_a_member_that_it_does_not_know() {
 }
 
 #[test]
-fn a_host_without_a_majority_removes_no_member_that_may_be_a_new_host() {
+fn it_removes_no_host_while_it_reaches_none() {
     let world = World::new(3);
-    let [first, _second, _fifth] = bootstrap(&world);
-    world.time.run(first.carts.add_member(NodeId(4), "10.0.0.4:7100")).unwrap();
-    world.crash(2);
-    world.crash(5);
+    let _replacements = replace_all_others(&world);
+    world.crash(3);
+    world.crash(4);
 
-    assert_has(world.time.run(first.host.remove(NodeId(4))).unwrap_err(), "n4 is not a host");
+    let fifth = Machine::start(&world, config_among(5, &[3, 4, 5]));
+    assert_has(world.time.run(fifth.host.remove(NodeId(3))).unwrap_err(), "no majority");
 }
 
 #[test]
-fn a_clone_that_introduces_itself_changes_no_working_cluster() {
-    let world = World::new(4);
-    let [first, _second, _fifth] = bootstrap(&world);
-    let catalog = world.disk(1, "_host").content("host.catalog").unwrap();
-    let changes = "\nhost 2 1 removed -\nhost 4 1 added 10.0.0.4:7100\nend";
-    let catalog = String::from_utf8_lossy(&catalog).replace("\nend", changes);
-    world.disk(4, "_host").install("host.catalog", catalog.as_bytes());
+fn a_clone_that_introduces_itself_changes_no_host_and_warns() {
+    // The clone has removed host 2. That is down in the first case, and both peers in the second.
+    for down in [&[2][..], &[2, 5]] {
+        let world = World::new(4);
+        let [first, _second, _fifth] = bootstrap(&world);
+        let catalog = world.disk(1, "_host").content("host.catalog").unwrap();
+        let changes = "\nhost 2 1 removed -\nhost 4 1 added 10.0.0.4:7100\nend";
+        let catalog = String::from_utf8_lossy(&catalog).replace("\nend", changes);
+        world.disk(4, "_host").install("host.catalog", catalog.as_bytes());
+        for id in down {
+            world.crash(*id);
+        }
 
-    let clone = world.start(config_among(4, &[1, 4, 5]));
-    world.pass(20);
-    assert!(world.time.run(clone.status()).unreachable.is_empty());
-    assert!(world.time.run(first.host.status()).hosts.keys().map(|node| node.0).eq(FOUNDERS));
+        let clone = world.start(config_among(4, &[1, 4, 5]));
+        world.pass(30);
+        assert_has(world.time.run(clone.status()), "this host is unknown at n1");
+        let hosts = world.time.run(first.host.status()).hosts;
+        assert!(hosts.keys().map(|node| node.0).eq(FOUNDERS), "{down:?}");
+    }
 }
 
 const FOUNDERS: [u64; 3] = [1, 2, 5];

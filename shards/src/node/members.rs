@@ -36,11 +36,8 @@ impl Node {
             let has_joined =
                 !is_new || self.inspect(move |relay| relay.is_working(node)).await == Ok(true);
             let member = catalog.members.get(&node).cloned().unwrap_or_default();
-            if member.stage != Stage::Added {
-                return Err(was_removed(id));
-            } else if !catalog.has_room_for(node) {
-                return Err(refused(format!("a cluster has at most {NODES_MAX} nodes")));
-            } else if member.address == address && member.number > 0 && has_joined {
+            check_admissible(&catalog, id, node)?;
+            if member.address == address && member.number > 0 && has_joined {
                 return Ok(());
             } else if member.address != address && member.address != former {
                 return Err(refused(format!("another request has changed the address of {id}")));
@@ -73,19 +70,18 @@ impl Node {
         Ok(())
     }
 
-    /// Refuses a change that `add` or `remove` would refuse, as far as this node can tell.
-    pub(super) async fn check_change(&self, id: NodeId, is_added: bool) -> Result<(), ClientError> {
+    /// Fails if `add` would refuse `id`, as far as this node can tell.
+    pub(super) async fn check_addition(&self, id: NodeId) -> Result<(), ClientError> {
         let node = narrow(id).map_err(refused)?;
-        if is_added {
-            let stage = self.inspect(move |relay| Some(relay.catalog.members.get(&node)?.stage));
-            return match stage.await? {
-                None | Some(Stage::Added) => Ok(()),
-                Some(_) => Err(was_removed(id)),
-            };
-        }
+        self.inspect(move |relay| check_admissible(&relay.catalog, id, node)).await?
+    }
+
+    /// Fails if `remove` would refuse `id`, as far as this node can tell.
+    pub(super) async fn check_removal(&self, id: NodeId) -> Result<(), ClientError> {
+        let node = narrow(id).map_err(refused)?;
         self.check_quorums(node).await?;
 
-        // Another member may have added a node a moment ago.
+        // Wait briefly, because this node may not have heard from a new member yet.
         let config = &self.setup.config;
         let deadline = self.runtime().now() + config.election_timeout.end;
         while !self.inspect(move |relay| relay.can_spare(node)).await? {
@@ -109,8 +105,14 @@ impl Node {
     }
 }
 
-fn was_removed(id: NodeId) -> ClientError {
-    refused(format!("{id} was removed: give the machine a new id"))
+fn check_admissible(catalog: &Catalog, id: NodeId, node: u32) -> Result<(), ClientError> {
+    if catalog.members.get(&node).is_some_and(|member| member.stage != Stage::Added) {
+        return Err(refused(format!("{id} was removed: give the machine a new id")));
+    }
+    if !catalog.has_room_for(node) {
+        return Err(refused(format!("a cluster has at most {NODES_MAX} nodes")));
+    }
+    Ok(())
 }
 
 fn too_few_nodes(layout: Layout) -> ClientError {

@@ -197,7 +197,11 @@ impl Ranges for Remote {
     }
 
     fn check_change(&self, node: NodeId, is_added: bool) -> BoxFuture<'_, Result<(), ClientError>> {
-        Box::pin(self.0.check_change(node, is_added))
+        if is_added {
+            Box::pin(self.0.check_addition(node))
+        } else {
+            Box::pin(self.0.check_removal(node))
+        }
     }
 
     async fn change(&self, node: NodeId, address: Option<String>) -> Result<(), ClientError> {
