@@ -44,9 +44,12 @@ fn bootstrap(world: &World) -> [Machine; 3] {
     machines
 }
 
-/// Replaces the hosts 1 and 2 by 3 and 4 while host 5 is down. Returns the new ones, with one item.
+/// Replaces the hosts 1 and 2 by 3 and 4 while host 5 is down. Returns the new ones. They have
+/// two items, and host 5 has one of them.
 fn replace_all_others(world: &World) -> [Machine; 2] {
-    let [first, _second, _fifth] = bootstrap(world);
+    let [first, _second, fifth] = bootstrap(world);
+    fifth.add(world, 0);
+    world.pass(3);
     world.crash(5);
 
     let [third, fourth] = [3, 4].map(|id| {
@@ -73,7 +76,7 @@ fn it_catches_up_with_old_and_with_new_settings() {
         world.pass(20);
 
         for machine in [&third, &fifth] {
-            assert_eq!(machine.count(&world), 2, "{peers:?}");
+            assert_eq!(machine.count(&world), 3, "{peers:?}");
             assert_eq!(machine.members(&world), [3, 4, 5]);
             assert!(world.time.run(machine.host.status()).unreachable.is_empty());
         }
