@@ -297,12 +297,14 @@ impl Shared {
         }
 
         // Prefer, in this order: a ready member; one other than `node`, which would stop before it
-        // answers; one that lists `node`, because any other takes a removal for a repeat.
+        // answers; one to which the change is new. Any other may be outdated, or an empty node that
+        // knows only the initial members.
+        let is_removal = matches!(change, MemberChange::Remove { .. });
         let members = statuses
             .of_part(name)
             .filter(|(host, part)| part.is_live && part.members.contains(host));
         let best = members.max_by_key(|(host, part)| {
-            (part.is_ready, *host != node, part.members.contains(&node))
+            (part.is_ready, *host != node, part.members.contains(&node) == is_removal)
         });
         let (member, _) =
             best.ok_or("no member runs it; delete the directory of a retired part")?;

@@ -105,8 +105,11 @@ fn a_halted_survivor_skips_its_command_and_keeps_the_other_writes() {
 }
 
 #[test]
-fn hosts_recover_their_sharded_parts_from_one_survivor() {
-    for kind in [Kind::Shards, Kind::Rows] {
+fn hosts_recover_their_parts_from_one_survivor() {
+    // Right after the start, the survivor may be as unready as the empty hosts.
+    for (kind, ids) in [(Kind::Node, [1, 2, 3]), (Kind::Shards, [1, 2, 3]), (Kind::Rows, [3, 1, 2])]
+    {
+        let [survivor_id, empty_ids @ ..] = ids;
         let world = World::new(3);
         let start = |id| {
             let host = world.start(id);
@@ -118,18 +121,18 @@ fn hosts_recover_their_sharded_parts_from_one_survivor() {
 
         for (id, machine) in (1..).zip(machines) {
             world.crash(id, machine);
-            if id != 3 {
+            if id != survivor_id {
                 world.lose_all_disks(id);
             }
-            world.builder(id).recover(Some(NodeId(3)), &[]).unwrap();
+            world.builder(id).recover(Some(NodeId(survivor_id)), &[]).unwrap();
         }
-        let [survivor, first, _second] = [3, 1, 2].map(start);
-        for id in [1, 2] {
+        let [survivor, first, _second] = ids.map(start);
+        for id in empty_ids {
             world.run(survivor.1.add(NodeId(id), &address(id))).unwrap();
         }
 
         world.pass(15);
-        world.crash(3, survivor);
+        world.crash(survivor_id, survivor);
         world.run(first.0.add(1)).unwrap();
         assert_eq!(world.run(first.0.count()).unwrap(), 2, "{kind:?}");
     }
