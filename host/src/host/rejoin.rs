@@ -39,7 +39,8 @@ impl Shared {
         address: &str,
     ) -> Result<(), String> {
         // The caller may belong to a clone of this cluster, or to the cluster before a restore. So
-        // believe it only without a majority, and only if it explains why each peer is silent.
+        // merge only if this host lacks a majority, and the caller lists all silent peers as
+        // removed.
         let view = self.view();
         let silent = view.silent_hosts();
         if 2 * silent.len() < view.hosts.len() {
