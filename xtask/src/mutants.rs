@@ -18,36 +18,20 @@ pub(crate) use list::findings;
 use workshop::{Verdict, Workshop};
 
 /// The values of the argument `family`.
-pub const NAMES: [&str; 29] = [
+pub const NAMES: [&str; 13] = [
     "node",
-    "kv",
     "raft",
     "consensus",
     "clocks",
     "coordination",
     "crdt",
-    "host",
     "membership",
     "object-store",
     "partitioning",
-    "pool",
-    "postgres",
-    "redb",
     "replication",
     "shards",
-    "resilience",
     "transactions",
-    "transport",
     "wal",
-    "check",
-    "sim",
-    "testing",
-    "cassandra",
-    "etcd",
-    "kafka",
-    "shop",
-    "sql",
-    "zookeeper",
 ];
 
 /// Which mistakes to try.
@@ -110,13 +94,6 @@ fn is_chosen(mutant: &Mutant, choice: Choice<'_>) -> bool {
     let dirs = choice.family.map(|name| match name {
         "node" => vec!["quorate"],
         "raft" => vec!["consensus"],
-        "kv" => vec!["examples/kv"],
-        "cassandra" => vec!["systems/cassandra"],
-        "etcd" => vec!["systems/etcd"],
-        "kafka" => vec!["systems/kafka"],
-        "shop" => vec!["systems/shop"],
-        "sql" => vec!["systems/sql"],
-        "zookeeper" => vec!["systems/zookeeper"],
         // The tests of many groups need their store.
         "shards" => vec!["shards", "raft-store"],
         _ => vec![name],

@@ -1,4 +1,4 @@
-//! Tests of real processes. `mutants/traps.toml` names the test for each known mistake.
+//! Tests of real processes.
 
 #![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
 
