@@ -4,8 +4,6 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::NodeId;
 use thiserror::Error;
 
-use super::VERSION;
-
 /// The first frame that each side of a connection sends.
 ///
 /// # Format
@@ -13,7 +11,7 @@ use super::VERSION;
 /// ```text
 /// offset  bytes  field            meaning
 ///      0      4  magic            "QRT1"
-///      4      1  lowest version   of the frame format that the sender knows
+///      4      1  lowest version   of the protocols that the sender knows: 2
 ///      5      1  highest version
 ///      6      2  -                0
 ///      8      8  node             the sender
@@ -45,8 +43,7 @@ pub struct Hello {
     pub max_frame_bytes: u32,
 }
 
-/// A hello with its limits for requests. `Hello` cannot get further fields, because programs build
-/// it.
+/// A hello with the fields that only the transports of this crate use.
 #[derive(Clone, Debug)]
 pub(crate) struct Greeting {
     pub(crate) hello: Hello,
@@ -72,7 +69,13 @@ pub enum HelloError {
     /// The first frame is not a valid hello.
     #[error("the peer uses another protocol")]
     NotHello,
-    /// The peer and this node have no version of the frame format in common.
+    /// The peer runs release 0.1, which cannot work with later releases.
+    #[error(
+        "the peer runs release 0.1 of quorate: stop all nodes and clients, and start them with \
+         the new release"
+    )]
+    Release01,
+    /// The peer and this node have no version of the protocols in common.
     #[error("the peer supports versions {lowest} to {highest}, this node {VERSION}")]
     Version {
         /// The lowest version of the peer.
@@ -113,8 +116,8 @@ impl Hello {
     ///
     /// # Errors
     ///
-    /// [`HelloError::NotHello`] if `body` is not a hello, and [`HelloError::Version`] if there is
-    /// no common version.
+    /// [`HelloError::NotHello`] if `body` is not a hello, and [`HelloError::Release01`] or
+    /// [`HelloError::Version`] if there is no common version.
     pub fn decode(body: Bytes) -> Result<Self, HelloError> {
         Greeting::decode(body).map(|greeting| greeting.hello)
     }
@@ -154,7 +157,10 @@ impl Greeting {
         body.advance(MAGIC.len());
         let lowest = body.get_u8();
         let highest = body.get_u8();
-        if VERSION < lowest || highest < VERSION {
+        if highest == RELEASE_0_1 {
+            return Err(HelloError::Release01);
+        }
+        if !(lowest..=highest).contains(&VERSION) {
             return Err(HelloError::Version { lowest, highest });
         }
         body.advance(2);
@@ -178,6 +184,11 @@ impl Greeting {
 }
 
 const MAGIC: &[u8] = b"QRT1";
+
+/// The version of everything that follows the hello, up to the values of users.
+const VERSION: u8 = 2;
+const RELEASE_0_1: u8 = 1;
+
 const FEATURE_CLAIMS: u64 = 1;
 pub(crate) const HELLO_BYTES: usize = 52;
 
@@ -194,7 +205,7 @@ mod tests {
         let extension = Extension { start: 7, acceptor: NodeId(8), credentials: "abc".into() };
         let greeting = Greeting { extension: Some(extension), ..hello.with_limits(5, 6) };
         let stored = [
-            &b"QRT1\x01\x01\0\0"[..],
+            &b"QRT1\x02\x02\0\0"[..],
             &[1, 2, 3].map(u64::to_le_bytes).concat(),
             &[4, 5, 6].map(u32::to_le_bytes).concat(),
             &[0, 7, 8].map(u64::to_le_bytes).concat(),

@@ -158,7 +158,7 @@ impl Shared {
     ) -> Result<Option<Arc<dyn Witness>>, End> {
         let Some(witness) = self.claims.lock().witness.clone() else { return Ok(None) };
         if !handshake.greeting.has_claims {
-            // The peer runs an older version, and gets no new frames.
+            // The peer has no witness, and exchanges no claims.
             return self.own_answer(&*witness, handshake).own_outcome().map(|()| None);
         }
         let node = handshake.greeting.hello.node;

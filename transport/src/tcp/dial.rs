@@ -293,7 +293,7 @@ impl Shared {
         drop(claims);
 
         let extension = self.gate.as_ref().map(|gate| {
-            // The gate has not read its directory yet, and an older peer would believe it.
+            // The gate has not read its directory yet, and a peer must not take it for empty.
             let credentials = if is_starting { Bytes::new() } else { gate.credentials() };
             Extension { start, acceptor: peer.unwrap_or(node), credentials }
         });

@@ -80,7 +80,7 @@ impl<'a> Session<'a> {
         shared.stats.lock().sessions += 1;
         report_begin(SIDE, &node);
 
-        // A session with an older version counts too, although it carries no claims.
+        // A session with a peer that has no witness counts too, although it carries no claims.
         let own_witness = shared.claims.lock().witness.clone();
         if let Some(witness) = own_witness {
             witness.note_session();

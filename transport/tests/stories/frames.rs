@@ -56,10 +56,12 @@ impl Interpreter for Stream {
 pub(super) fn describe(frame: &Frame) -> std::result::Result<String, &'static str> {
     Ok(match frame {
         Frame::Hello(body) => {
-            let is_version = |error| matches!(error, HelloError::Version { .. });
-            let hello = Hello::decode(body.clone());
-            let Hello { node, cluster, epoch, max_frame_bytes } =
-                hello.map_err(|error| if is_version(error) { "version" } else { "hello" })?;
+            let hello = Hello::decode(body.clone()).map_err(|error| match error {
+                HelloError::Release01 => "release 0.1",
+                HelloError::Version { .. } => "version",
+                _ => "hello",
+            });
+            let Hello { node, cluster, epoch, max_frame_bytes } = hello?;
             // `Hello` has no fields for the limits.
             let limit = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| body[at + byte]));
             format!(
