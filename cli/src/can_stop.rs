@@ -57,17 +57,11 @@ fn of_ranges(overview: &Overview, node: NodeId) -> Option<String> {
             "{node} does not answer: pass its address, unless it is down already"
         ));
     };
-    let counts = own.shards.unwrap_or_default();
-    match counts.critical {
-        Some(0) => None,
-        Some(count) => Some(format!(
-            "{count} ranges, counting the catalog, have no healthy majority without it: see \
-             `quorate ranges`"
-        )),
-        None => Some(format!(
-            "{node} runs quorate 0.1.1, which cannot tell: wait for `quorate health` instead"
-        )),
-    }
+    let critical = own.shards?.critical.filter(|count| *count > 0)?;
+    Some(format!(
+        "{critical} ranges, counting the catalog, have no healthy majority without it: see \
+         `quorate ranges`"
+    ))
 }
 
 /// A voter is healthy if it has all entries that were committed at the first look.

@@ -18,9 +18,8 @@ pub(crate) async fn sharded(cluster: &Cluster) -> Outcome<Client<()>> {
     }
 
     for status in of_one_cluster(&config).await?.statuses() {
-        let counts = status.shards.ok_or("the cluster is not sharded, so it has no ranges")?;
-        if counts.critical.is_none() {
-            return Err(format!("{} runs quorate 0.1.1: upgrade it first", status.raft.id).into());
+        if status.shards.is_none() {
+            return Err("the cluster is not sharded, so it has no ranges".into());
         }
     }
     Ok(Client::new(config)?)

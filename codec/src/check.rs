@@ -1,32 +1,32 @@
 //! Verifies that a freshly encoded value round-trips, before it is stored.
 //!
 //! The check decodes the bytes again, and compares the fingerprint (a structural hash) of the
-//! result with that of the original. It also decides which headers the stored value needs: the
-//! prefix that names its form (`form.rs`), and the list that preserves `Some(None)` (`somes.rs`).
+//! result with that of the original. It also decides whether the stored value needs the prefix that
+//! names its form, and which nils its `Some` list must have.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::encoder::{self, Encoded};
 use crate::error::{Cause, EncodeError, Path};
-use crate::form::{Form, Prefixes};
-use crate::limits::{RELEASED_LEVELS, UNLIMITED};
+use crate::form::Form;
+use crate::headers::{Headers, Index};
+use crate::limits::UNLIMITED;
 use crate::loss::{self, Conversions};
 use crate::outline::Outline;
-use crate::reader::{Reader, error_at};
-use crate::somes::{NilIndex, SomeNil, encode_list, list_of};
+use crate::reader::Reader;
+use crate::somes::SomeNil;
 use crate::stack::on_large_stack;
 
 /// The output of the encoder, and the settings that produced it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Written<'a> {
-    /// The MessagePack, without a prefix.
+    /// The MessagePack, without headers.
     pub(crate) data: &'a [u8],
     pub(crate) encoded: &'a Encoded,
     /// The nils that are wrapped in `Some`. This list will be stored in front of the data.
-    pub(crate) somes: &'a [NilIndex],
+    pub(crate) somes: &'a [Index],
     pub(crate) form: Form,
-    pub(crate) prefixes: Prefixes,
 }
 
 /// The result of [`Written::read_back`].
@@ -43,26 +43,13 @@ impl Written<'_> {
     pub(crate) fn read_back<T: Serialize + DeserializeOwned>(
         self,
     ) -> Result<ReadBack, EncodeError> {
-        let is_for_first_release = self.prefixes == Prefixes::Forbidden;
-        if is_for_first_release && self.form.is_human_readable() {
-            return Err(Cause::NeedsPrefix.into());
-        }
-
-        let reader = Reader { is_shallow: is_for_first_release, ..Reader::of(self.form) };
-        let reading = reader.read_with_somes::<T>(self.data, self.somes)?;
+        let reader = Reader::of(self.form);
+        let reading = reader.read::<T>(self.data, self.somes)?;
         let value = &reading.value;
-        // The first release rejects data with any field that the type ignores.
-        if is_for_first_release && let Some(position) = reading.ignored_field() {
-            return Err(error_at(value, self.data, position, Cause::UnknownField).into());
-        }
 
-        // The prefix tells readers which form to expect, and makes them check for lost fields. It
-        // also keeps deep values away from the first release, which cannot decode them.
         let fingerprint = encoder::hash(value, UNLIMITED, None)?;
         let may_lose_fields = reading.has_buffer || reading.ignored_field().is_some();
-        let is_deep = self.encoded.levels >= RELEASED_LEVELS;
-        let needs_prefix =
-            !is_for_first_release && (may_lose_fields || is_deep || self.form.is_human_readable());
+        let needs_prefix = needs_prefix(self.form, may_lose_fields);
         if fingerprint == self.encoded.fingerprint {
             return Ok(ReadBack { needs_prefix, difference: None });
         }
@@ -93,24 +80,9 @@ impl Written<'_> {
     }
 }
 
-/// Runs the round-trip check, and decides whether to store a `Some` list with the value.
-///
-/// Returns the result of `read_back` and the encoded list. The list is empty unless `prefixes`
-/// allows one and the value round-trips with it. `added_somes` returns the `Some`s that the type's
-/// own `Deserialize` restores, which the list must leave out.
-pub(crate) fn choose_somes(
-    encoded: &Encoded,
-    prefixes: Prefixes,
-    added_somes: impl FnOnce() -> Vec<SomeNil>,
-    read_back: impl Fn(&[NilIndex]) -> Result<ReadBack, EncodeError>,
-) -> (Result<ReadBack, EncodeError>, Vec<u8>) {
-    if prefixes == Prefixes::WithSomes && !encoded.somes.is_empty() {
-        let list = list_of(&encoded.somes, &added_somes());
-        if let result @ Ok(ReadBack { difference: None, .. }) = read_back(&list) {
-            return (result, encode_list(&list));
-        }
-    }
-    (read_back(&[]), Vec::new())
+/// The prefix tells readers which form to expect, and makes them search for lost fields.
+pub(crate) fn needs_prefix(form: Form, may_lose_fields: bool) -> bool {
+    form.is_human_readable() || may_lose_fields
 }
 
 /// Returns the `Some`s around nils that `T` restores by itself when it is decoded without a list.
@@ -118,20 +90,23 @@ pub(crate) fn added_somes<T: Serialize + DeserializeOwned>(
     data: &[u8],
     form: Form,
 ) -> Vec<SomeNil> {
-    let reading = Reader::of(form).read::<T>(data);
+    let reading = Reader::of(form).read::<T>(data, &[]);
     reading.map(|reading| encoder::somes_of(&reading.value, form)).unwrap_or_default()
 }
 
-/// Returns whether the value needs a prefix if the round-trip check passed. Otherwise returns an
+/// Returns the encoded headers of the value if the round-trip check passed. Otherwise returns an
 /// error that names the offending field.
 ///
 /// `outline` computes the outline of the original value, and is only called after a failure.
-pub(crate) fn needs_prefix_or_error(
+pub(crate) fn headers_or_error(
     result: Result<ReadBack, EncodeError>,
+    headers: Headers<'_>,
     outline: impl FnOnce() -> Outline,
-) -> Result<bool, EncodeError> {
+) -> Result<Vec<u8>, EncodeError> {
     match result {
-        Ok(ReadBack { needs_prefix, difference: None }) => Ok(needs_prefix),
+        Ok(ReadBack { needs_prefix, difference: None }) => {
+            Ok(Headers { form: headers.form.filter(|_| needs_prefix), ..headers }.encode())
+        }
         Ok(ReadBack { difference: Some(read), .. }) => {
             Err(EncodeError::new(difference(&outline(), &read), Cause::Changed))
         }

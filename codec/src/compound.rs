@@ -13,13 +13,15 @@ use serde::ser::{
 use crate::digest::{Digest, Kind, hash_bytes, pair};
 use crate::encoder::{Encoder, variant_digest};
 use crate::error::EncodeError;
+use crate::headers::Index;
+use crate::order::Order;
 use crate::output::Header;
 use crate::somes::Place;
 
 /// A sequence, tuple, map or struct that is being encoded.
 ///
-/// Only tuples hash their elements in order. The others add the hashes up, because serde presents a
-/// `HashSet` as a sequence, and its order changes in a round trip.
+/// Tuples hash their elements in order, and so do the lists of a state (`order.rs`). The others add
+/// the hashes up, because serde presents a `HashSet` as a sequence, and its order is random.
 pub(crate) struct Compound<'e, 'a> {
     encoder: &'e mut Encoder<'a>,
     kind: Kind,
@@ -29,12 +31,18 @@ pub(crate) struct Compound<'e, 'a> {
     variant: Option<&'static str>,
     /// The position of a placeholder for the header, if serde did not announce the length.
     header_position: Option<usize>,
-    /// The number of elements so far. Struct fields are not counted.
+    /// The number of elements so far.
     len: usize,
     /// The combined hashes of the elements.
     content_hash: u64,
     /// The hash of the key whose value comes next.
     key: u64,
+    /// The index of the entry whose value comes next, for `explicit.rs`.
+    entry: Index,
+    /// The rule for the order within this value, and that for its elements.
+    order: Order,
+    content_order: Order,
+    is_ordered: bool,
     /// A hash of the path to this value, for `somes.rs`. All elements of a sequence have the same
     /// place, because their order may vary.
     place: Place,
@@ -57,18 +65,21 @@ impl<'e, 'a> Compound<'e, 'a> {
             None => header_position = Some(encoder.out.reserve_header()),
         }
 
-        let name = if name.is_empty() { 0 } else { hash_bytes(name.as_bytes()) };
-        let place = encoder.place;
+        let order = encoder.order;
         Ok(Self {
-            encoder,
-            place,
             kind,
-            name,
+            name: if name.is_empty() { 0 } else { hash_bytes(name.as_bytes()) },
             variant: None,
             header_position,
             len: 0,
             content_hash: 0,
             key: 0,
+            entry: Index::default(),
+            order,
+            content_order: order.of_content(name),
+            is_ordered: kind == Kind::Tuple || order.counts(),
+            place: encoder.place,
+            encoder,
         })
     }
 
@@ -79,15 +90,33 @@ impl<'e, 'a> Compound<'e, 'a> {
         self
     }
 
-    /// Adds a struct field to the hash.
-    ///
-    /// A `None` field hashes like a missing one. `Some(None)` may be decoded as `None`, and
-    /// `skip_serializing_if` may then omit the field, which must not change the fingerprint.
+    /// Returns the serializer for an element, a key, or the value of an entry, of the type `T`.
     #[inline]
-    fn add_field(&mut self, name: u64, value: Digest) {
-        if value != Digest::NONE {
-            self.content_hash = self.content_hash.wrapping_add(pair(name, value.hash));
+    fn child<T: ?Sized>(&mut self) -> &mut Encoder<'a> {
+        self.encoder.order = self.content_order.of_child::<T>();
+        self.encoder
+    }
+
+    /// Counts an element or an entry, and adds its `hash` to that of this value.
+    #[inline]
+    const fn add(&mut self, hash: u64) {
+        self.len += 1;
+        self.content_hash = if self.is_ordered {
+            pair(self.content_hash, hash)
+        } else {
+            self.content_hash.wrapping_add(hash)
+        };
+    }
+
+    /// Adds the current entry, whose key is hashed already.
+    #[inline]
+    fn add_entry(&mut self, value: Digest) {
+        // Serde presents a struct with `flatten` as a map of unknown length.
+        let may_be_field = self.kind == Kind::Struct || self.header_position.is_some();
+        if may_be_field && value.is_explicit() {
+            self.encoder.explicit.push(self.entry);
         }
+        self.add(pair(self.key, value.hash));
     }
 
     /// Prepends the name of the variant, if any, to the path of `error`.
@@ -108,7 +137,7 @@ impl<'e, 'a> Compound<'e, 'a> {
         self.encoder.ascend();
 
         let digest = Digest::new(self.kind, pair(self.name, self.content_hash));
-        let Some(variant) = self.variant else { return Ok(digest) };
+        let Some(variant) = self.variant else { return Ok(digest.empty_if(self.len == 0)) };
         let digest = variant_digest(variant, digest.hash);
         self.encoder.leave(digest);
         Ok(digest)
@@ -126,9 +155,8 @@ impl SerializeSeq for Compound<'_, '_> {
 
     fn serialize_element<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<(), EncodeError> {
         self.encoder.place = self.place;
-        let element = value.serialize(&mut *self.encoder)?;
-        self.content_hash = self.content_hash.wrapping_add(element.hash);
-        self.len += 1;
+        let element = value.serialize(self.child::<T>())?;
+        self.add(element.hash);
         Ok(())
     }
 
@@ -144,15 +172,15 @@ impl SerializeMap for Compound<'_, '_> {
 
     fn serialize_key<T: ?Sized + Serialize>(&mut self, key: &T) -> Result<(), EncodeError> {
         self.encoder.place = self.place;
-        self.key = key.serialize(&mut *self.encoder)?.hash;
+        self.entry = self.encoder.begin_entry();
+        self.key = key.serialize(self.child::<T>())?.hash;
         self.encoder.place = self.place.below(self.key);
         Ok(())
     }
 
     fn serialize_value<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<(), EncodeError> {
-        let value = value.serialize(&mut *self.encoder)?;
-        self.content_hash = self.content_hash.wrapping_add(pair(self.key, value.hash));
-        self.len += 1;
+        let value = value.serialize(self.child::<T>())?;
+        self.add_entry(value);
         Ok(())
     }
 
@@ -173,11 +201,12 @@ impl SerializeMap for Compound<'_, '_> {
         if self.encoder.outline.is_some() {
             self.encoder.enter(&text_of(key));
         }
+        // The struct is not converted, although it serializes as a map.
+        self.content_order = self.order;
         let value =
-            value.serialize(&mut *self.encoder).map_err(|error| error.within(&text_of(key)))?;
+            value.serialize(self.child::<V>()).map_err(|error| error.within(&text_of(key)))?;
         self.encoder.leave(value);
-        self.add_field(self.key, value);
-        self.len += 1;
+        self.add_entry(value);
         Ok(())
     }
 
@@ -201,10 +230,9 @@ macro_rules! tuples {
             type Error = EncodeError;
 
             fn $method<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<(), EncodeError> {
-                self.len += 1;
-                self.encoder.place = self.place.below(self.len as u64);
-                match value.serialize(&mut *self.encoder) {
-                    Ok(element) => self.content_hash = pair(self.content_hash, element.hash),
+                self.encoder.place = self.place.below(self.len as u64 + 1);
+                match value.serialize(self.child::<T>()) {
+                    Ok(element) => self.add(element.hash),
                     Err(error) => return Err(self.within_variant(error)),
                 }
                 Ok(())
@@ -239,15 +267,16 @@ macro_rules! structs {
                 self.encoder.out.text(name)?;
                 self.encoder.enter(name);
 
-                let name_hash = hash_bytes(name.as_bytes());
-                self.encoder.place = self.place.below(name_hash);
-                let value = match value.serialize(&mut *self.encoder) {
+                self.entry = self.encoder.begin_entry();
+                self.key = hash_bytes(name.as_bytes());
+                self.encoder.place = self.place.below(self.key);
+                let value = match value.serialize(self.child::<T>()) {
                     Ok(value) => value,
                     Err(error) => return Err(self.within_variant(error.within(name))),
                 };
 
                 self.encoder.leave(value);
-                self.add_field(name_hash, value);
+                self.add_entry(value);
                 Ok(())
             }
 

@@ -2,7 +2,7 @@
 //!
 //! Another version of the application may have written the bytes. If they do not fit the current
 //! type, the user's `migrate` function gets a chance to convert them. An unknown field is tolerated
-//! only if it is *empty*: nil, false, zero, or a string or collection of length 0.
+//! only if it is *empty*: nil, false, zero, or a string or collection of length 0, and no `Some`.
 //!
 //! *Serde's buffer* is the untyped copy from which serde decodes `flatten`, `tag` and `untagged`
 //! types. Fields that are skipped there go unnoticed, so `loss.rs` searches for them afterwards.
@@ -13,10 +13,11 @@ use serde::de::DeserializeOwned;
 
 use crate::encode::encode_command;
 use crate::error::{Cause, DecodeError};
-use crate::form::{Form, Prefixes};
+use crate::explicit;
+use crate::form::Form;
+use crate::headers::Headers;
 use crate::loss::{self, Conversions};
 use crate::reader::{Reader, Reading, error_at};
-use crate::somes::{self, NilIndex};
 use crate::strict::BufferedBytes;
 
 /// Decodes a command. If the data does not fit `T`, passes the raw MessagePack to `migrate`.
@@ -62,8 +63,8 @@ pub fn try_command<T: Serialize + DeserializeOwned>(
 pub struct Request<T> {
     pub value: T,
     /// The value encoded again by the receiver, if decoding dropped an empty field. The echo goes
-    /// back to the client, because only the client can tell whether that field held its default or
-    /// a real value such as `Some(0)`.
+    /// back to the client, because only the client can tell whether that field held its default,
+    /// which need not be empty.
     pub echo: Option<Bytes>,
 }
 
@@ -90,8 +91,8 @@ pub fn decode_answer<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T>
 
 /// Decodes a snapshot. If the data does not fit `T`, passes the raw MessagePack to `migrate`.
 ///
-/// The first release did not check that snapshots round-trip. It wrote every `Vec<u8>` as a byte
-/// string, which serde's buffer either rejects or mistakes for a string. To recover such a
+/// Snapshots of release 0.1.0 were not checked for a round trip. They have every `Vec<u8>` as a
+/// byte string, which serde's buffer either rejects or mistakes for a string. To recover such a
 /// snapshot, this function tries again and presents byte strings as sequences.
 #[doc(hidden)]
 pub fn decode_state<T: Serialize + DeserializeOwned>(
@@ -101,8 +102,8 @@ pub fn decode_state<T: Serialize + DeserializeOwned>(
     let stored = Stored::split(bytes)?;
     let plain = stored.reader();
     let result = stored.read::<T>(plain);
-    if stored.form.is_some() {
-        // The data has a prefix, so it was not written by the first release.
+    if stored.headers.form.is_some() {
+        // The data has a prefix, so its writer has checked it.
         return stored.or_migrate(result, migrate);
     }
 
@@ -138,39 +139,39 @@ pub fn decode_state<T: Serialize + DeserializeOwned>(
 /// A stored value, split into its optional headers and its MessagePack data.
 #[derive(Clone, Copy)]
 struct Stored<'a> {
-    /// The form that the prefix names, if there is one.
-    form: Option<Form>,
-    /// The nils in `data` that are wrapped in `Some`; see `somes.rs`.
-    somes: &'a [NilIndex],
+    headers: Headers<'a>,
     data: &'a [u8],
 }
 
 impl<'a> Stored<'a> {
     fn split(bytes: &'a [u8]) -> Result<Self, DecodeError> {
-        let (somes, rest) = somes::split(bytes);
-        let (form, data) = Form::split(rest)?;
-        Ok(Self { form, somes, data })
+        let (headers, data) = Headers::split(bytes)?;
+        Ok(Self { headers, data })
     }
 
     fn reader(self) -> Reader {
-        Reader::of(self.form.unwrap_or_default())
+        Reader::of(self.headers.form.unwrap_or_default())
     }
 
     /// Decodes the value, and fails if a non-empty field would be lost.
     ///
-    /// Fields in serde's buffer are only checked if the data has a prefix. The first release reads
-    /// unprefixed data without that check, and all nodes must treat a committed command the same.
+    /// Fields in serde's buffer are only checked if the data has a prefix. Release 0.1.0 has
+    /// applied unprefixed commands without that check, and a replay must have the same result.
     fn read<T: Serialize + DeserializeOwned>(
         self,
         reader: Reader,
     ) -> Result<Reading<T>, DecodeError> {
-        let reading = reader.read_with_somes::<T>(self.data, self.somes)?;
-        if self.form.is_some() {
+        let reading = reader.read::<T>(self.data, self.headers.somes)?;
+        if self.headers.form.is_some() {
             if reading.has_buffer || reading.unknown_field.is_some() {
                 loss::check(&reading.value, self.data, reader, Conversions::after(&reading))?;
             }
         } else if let Some(position) = reading.unknown_field {
             return Err(error_at(&reading.value, self.data, position, Cause::UnknownField));
+        }
+
+        if reading.may_lose_empty_field() && !self.headers.explicit.is_empty() {
+            explicit::check(&reading.value, self.data, reader, self.headers.explicit)?;
         }
         Ok(reading)
     }
@@ -199,14 +200,14 @@ impl<'a> Stored<'a> {
         let check = |reader| loss::check(value, self.data, reader, Conversions::Forbidden);
         match check(reader) {
             // Data without a prefix is either `Compact` or `Arrays`, so try the other form too.
-            Err(_) if self.form.is_none() => check(Reader { form: Form::Arrays, ..reader }),
+            Err(_) if self.headers.form.is_none() => check(Reader { form: Form::Arrays, ..reader }),
             result => result,
         }
     }
 
     /// Encodes `value` again, and returns the result if it lacks an empty field of the stored data.
     fn echo<T: Serialize + DeserializeOwned>(self, value: &T) -> Option<Bytes> {
-        let echo = encode_command(value, Prefixes::of_echo(self.somes)).ok()?;
+        let echo = encode_command(value).ok()?;
         let reencoded = Stored::split(&echo).ok()?.data;
         loss::lacks_empty_field(reencoded, self.data).then_some(echo)
     }

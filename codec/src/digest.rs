@@ -1,14 +1,24 @@
 //! The hash functions behind fingerprints.
 //!
-//! A fingerprint is a hash of the calls that a value makes to a serializer. Nodes of different
-//! versions compare fingerprints to detect diverged states, so these functions must never change.
+//! A fingerprint is a hash of the calls that a value makes to a serializer. Replicas compare
+//! fingerprints to detect diverged states, so the hashes must be equal on all platforms.
 
 /// The fingerprint of a part of a value.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Digest {
     pub(crate) hash: u64,
-    /// Whether the part is written as nil. `Some` around such a part has the digest of `None`.
-    pub(crate) is_nil: bool,
+    pub(crate) look: Look,
+    /// Whether the part is a `Some`, which MessagePack does not show.
+    pub(crate) is_some: bool,
+}
+
+/// How a part looks to a reader that does not know its type.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Look {
+    Nil,
+    /// False, zero, or of length 0.
+    Empty,
+    Full,
 }
 
 /// The types of serde's data model. The discriminants go into the hash, and must not change.
@@ -42,12 +52,23 @@ pub(crate) enum Kind {
 }
 
 impl Digest {
-    pub(crate) const NONE: Self = Self { hash: Self::new(Kind::None, 0).hash, is_nil: true };
-    pub(crate) const UNIT: Self = Self { hash: Self::new(Kind::Unit, 0).hash, is_nil: true };
+    pub(crate) const NONE: Self = Self { look: Look::Nil, ..Self::new(Kind::None, 0) };
+    pub(crate) const UNIT: Self = Self { look: Look::Nil, ..Self::new(Kind::Unit, 0) };
 
     #[inline]
     pub(crate) const fn new(kind: Kind, content: u64) -> Self {
-        Self { hash: pair(kind as u64, content), is_nil: false }
+        Self { hash: pair(kind as u64, content), look: Look::Full, is_some: false }
+    }
+
+    #[inline]
+    pub(crate) const fn empty_if(self, is_empty: bool) -> Self {
+        if is_empty { Self { look: Look::Empty, ..self } } else { self }
+    }
+
+    /// Returns whether a field with this value looks unused, although it is not.
+    #[inline]
+    pub(crate) fn is_explicit(self) -> bool {
+        self.is_some && self.look != Look::Full
     }
 
     /// Returns the hash of a `u8`. Uses a lookup table, because long byte sequences are common.

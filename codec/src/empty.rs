@@ -1,7 +1,8 @@
 //! Skips the value of an unknown field, and reports whether that value was empty.
 //!
 //! Readers tolerate empty unknown fields. A new version can therefore add a field, and stays
-//! compatible with old readers until it starts to use that field.
+//! compatible with old readers until it starts to use that field. `explicit.rs` finds the fields
+//! that only look empty.
 
 use std::fmt;
 

@@ -9,34 +9,48 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::check::{ReadBack, Written, added_somes, choose_somes, needs_prefix_or_error};
+use crate::check::{Written, added_somes, headers_or_error};
 use crate::encoder::{self, Limits};
 use crate::error::{Cause, EncodeError};
-use crate::form::{Form, Prefixes};
+use crate::form::Form;
+use crate::headers::Headers;
 use crate::limits::UNLIMITED;
 use crate::outline::Outline;
-use crate::output;
 use crate::remote::with_stack_for;
+use crate::somes;
 
-/// Encodes a command in the first form that round-trips.
-///
-/// Runs on the caller's thread, and needs at most 2 MiB of stack.
-#[doc(hidden)]
-pub fn encode_command<T: Serialize + DeserializeOwned>(
+/// Encodes a command. Runs on the caller's thread, and needs at most 2 MiB of stack.
+pub(crate) fn encode_command<T: Serialize + DeserializeOwned>(
     value: &T,
-    prefixes: Prefixes,
+) -> Result<Bytes, EncodeError> {
+    encode_in_any_form(value, COMMAND)
+}
+
+/// Encodes an answer for the deduplication table. Returns `None` if no form round-trips.
+///
+/// The command is applied already, so the depth of its answer has no limit.
+#[doc(hidden)]
+pub fn encode_answer<T: Serialize + DeserializeOwned>(value: &T) -> Option<Bytes> {
+    encode_in_any_form(value, UNLIMITED).ok()
+}
+
+/// Encodes `value` in the first form that round-trips.
+fn encode_in_any_form<T: Serialize + DeserializeOwned>(
+    value: &T,
+    limits: Limits,
 ) -> Result<Bytes, EncodeError> {
     with_buffer(|buffer| {
         let mut form = Form::default();
         loop {
             buffer.clear();
-            let Err(error) = write_command(value, form, prefixes, buffer) else {
-                return Ok(Bytes::copy_from_slice(buffer));
+            let error = match write_checked(value, form, limits, buffer) {
+                Ok(headers) => return Ok([&headers[..], buffer].concat().into()),
+                Err(error) => error,
             };
 
             // A value that is too deep fails in every form, so give up at once.
             let is_too_deep = matches!(error.cause(), Cause::TooDeep { .. } | Cause::OutOfStack);
-            match form.next(prefixes) {
+            match form.next() {
                 Some(next) if !is_too_deep => form = next,
                 _ => return Err(error),
             }
@@ -44,53 +58,22 @@ pub fn encode_command<T: Serialize + DeserializeOwned>(
     })
 }
 
-/// Writes `value` to `out` in one form, checks it, and prepends the headers that it needs.
-fn write_command<T: Serialize + DeserializeOwned>(
+/// Writes `value` to `out` in one form, checks it, and returns the headers that it needs.
+fn write_checked<T: Serialize + DeserializeOwned>(
     value: &T,
     form: Form,
-    prefixes: Prefixes,
+    limits: Limits,
     out: &mut BytesMut,
-) -> Result<(), EncodeError> {
-    let encoded = encoder::write(value, form, COMMAND, out, None)?;
-
+) -> Result<Vec<u8>, EncodeError> {
+    let encoded = encoder::write(value, form, limits, out, None)?;
     let added = || with_stack_for(out, || Ok(added_somes::<T>(out, form))).unwrap_or_default();
-    let (read_back, list) = choose_somes(&encoded, prefixes, added, |somes| {
-        Written { data: out, encoded: &encoded, somes, form, prefixes }
-            .read_back_on_small_stack::<T>()
-    });
-    let needs_prefix = needs_prefix_or_error(read_back, || Outline::of(value, COMMAND))?;
+    let somes = &somes::list_of(&encoded.somes, added);
 
-    // The stored order is: `Some` list, prefix, data.
-    if needs_prefix {
-        output::insert(out, 0, &form.prefix());
-    }
-    if !list.is_empty() {
-        output::insert(out, 0, &list);
-    }
-    Ok(())
-}
-
-/// Encodes an answer for the deduplication table. Returns `None` if no form round-trips.
-///
-/// The table reaches older nodes through snapshots, and those nodes treat a prefixed answer as
-/// lost. An answer therefore gets a prefix only if it would not round-trip without one.
-#[doc(hidden)]
-pub fn encode_answer<T: Serialize + DeserializeOwned>(value: &T) -> Option<Bytes> {
-    let mut has_somes = false;
-    let unprefixed = with_buffer(|buffer| {
-        let form = Form::default();
-        let encoded = encoder::write(value, form, UNLIMITED, buffer, None).ok()?;
-        has_somes = !encoded.somes.is_empty();
-
-        let prefixes = Prefixes::Forbidden;
-        let written = Written { data: buffer, encoded: &encoded, somes: &[], form, prefixes };
-        let round_trips = matches!(written.read_back::<T>(), Ok(ReadBack { difference: None, .. }));
-        round_trips.then(|| Bytes::copy_from_slice(buffer))
-    });
-    if unprefixed.is_some() && !has_somes {
-        return unprefixed;
-    }
-    encode_command(value, Prefixes::WithSomes).ok().or(unprefixed)
+    let written = Written { data: out, encoded: &encoded, somes, form };
+    let headers = Headers { explicit: &encoded.explicit, somes, form: Some(form) };
+    headers_or_error(written.read_back_on_small_stack::<T>(), headers, || {
+        Outline::of(value, limits)
+    })
 }
 
 /// Calls `work` with an empty thread-local buffer. The encoded length is not known in advance, so

@@ -3,18 +3,19 @@
 //! In a single pass, it writes a value as MessagePack, enforces the depth limits, and computes the
 //! value's fingerprint: a hash of the serializer calls, which the round-trip check compares.
 //!
-//! [`Form::Compact`] must match the first release byte for byte. That release used `rmp_serde` with
-//! named fields and `BytesMode::ForceIterables`.
+//! [`Form::Compact`] has the bytes of `rmp_serde` with named fields and `BytesMode::ForceIterables`.
 
 use bytes::BytesMut;
 use serde::ser::{Serialize, SerializeSeq as _, Serializer};
 
 use crate::byte::as_byte;
 use crate::compound::Compound;
-use crate::digest::{Digest, Kind, float_bits, hash_bytes, pair};
+use crate::digest::{Digest, Kind, Look, float_bits, hash_bytes, pair};
 use crate::error::{Cause, EncodeError, Hazard};
 use crate::form::Form;
+use crate::headers::Index;
 use crate::limits::UNLIMITED;
+use crate::order::Order;
 use crate::outline::Outline;
 use crate::output::{FALSE, FLOAT_32, FLOAT_64, Header, NIL, Output, TRUE};
 use crate::somes::{Place, SomeNil};
@@ -40,6 +41,12 @@ pub(crate) struct Encoder<'a> {
     next_nil: u32,
     /// Every `Some` that wraps a nil. MessagePack cannot express these; see `somes.rs`.
     somes: Vec<SomeNil>,
+    /// The number of map entries begun so far, which is the index of the next one.
+    next_entry: u32,
+    /// The entries that hold `Some` of an empty value; see `explicit.rs`.
+    pub(crate) explicit: Vec<Index>,
+    /// Whether the order within the current value is part of the fingerprint.
+    pub(crate) order: Order,
 }
 
 /// How deep a value may be.
@@ -57,8 +64,10 @@ pub(crate) struct Encoded {
     pub(crate) fingerprint: u64,
     /// The greatest nesting depth in the value.
     pub(crate) levels: usize,
-    /// Every `Some` that wraps a nil. These do not affect the fingerprint.
+    /// Every `Some` that wraps a nil.
     pub(crate) somes: Vec<SomeNil>,
+    /// The entries that hold `Some` of an empty value.
+    pub(crate) explicit: Vec<Index>,
 }
 
 /// Appends `value` to `out`, without a prefix, and fills `outline`.
@@ -104,7 +113,8 @@ fn write_to<'a, T: Serialize>(
     };
 
     encoder.out.flush();
-    Ok(Encoded { fingerprint, levels: encoder.deepest, somes: encoder.somes })
+    let Encoder { deepest: levels, somes, explicit, .. } = encoder;
+    Ok(Encoded { fingerprint, levels, somes, explicit })
 }
 
 /// Returns the fingerprint of `value`, and fills `outline`.
@@ -115,6 +125,13 @@ pub(crate) fn hash<T: Serialize>(
 ) -> Result<u64, EncodeError> {
     let mut encoder = Encoder { outline, ..Encoder::new(Output::default(), Form::Arrays, limits) };
     Ok(value.serialize(&mut encoder)?.hash)
+}
+
+/// Like [`hash`], but the order of the lists that `state` holds is part of the fingerprint.
+pub(crate) fn hash_in_order<T: Serialize>(state: &T) -> Result<u64, EncodeError> {
+    let mut encoder = Encoder::new(Output::default(), Form::Arrays, UNLIMITED);
+    encoder.order = Order::of_state::<T>();
+    Ok(state.serialize(&mut encoder)?.hash)
 }
 
 /// Returns each `Some` around a nil in `value`.
@@ -137,6 +154,9 @@ impl<'a> Encoder<'a> {
             place: Place::default(),
             next_nil: 0,
             somes: Vec::new(),
+            next_entry: 0,
+            explicit: Vec::new(),
+            order: Order::Ignored,
         }
     }
 
@@ -172,10 +192,19 @@ impl<'a> Encoder<'a> {
         }
     }
 
+    /// Counts an entry of a map, and returns its index.
+    #[inline]
+    pub(crate) const fn begin_entry(&mut self) -> Index {
+        let index = self.next_entry;
+        self.next_entry = index.wrapping_add(1);
+        index.to_le_bytes()
+    }
+
     /// Writes the start of a variant with content, which is encoded as the map
     /// `{variant: content}`.
     fn begin_variant(&mut self, variant: &str) -> Result<(), EncodeError> {
         self.out.header(Header::Map, 1)?;
+        self.begin_entry();
         self.enter(variant);
         self.place = self.place.below(hash_bytes(variant.as_bytes()));
         self.out.text(variant)
@@ -239,7 +268,7 @@ impl<'a> Encoder<'a> {
 
         self.ascend();
         // This must equal the digest that `Compound` computes for the same sequence.
-        Ok(Digest::new(Kind::Sequence, pair(0, sum)))
+        Ok(Digest::new(Kind::Sequence, pair(0, sum)).empty_if(len == 0))
     }
 
     /// Writes a MessagePack extension type, which `rmp_serde` models as a specially named newtype.
@@ -274,7 +303,8 @@ macro_rules! integers {
         fn $method(self, number: $type) -> Result<Digest, EncodeError> {
             let number = number.into();
             self.out.$write(number);
-            Ok(Digest::new(Kind::$kind, u64::from_le_bytes(number.to_le_bytes())))
+            let bits = u64::from_le_bytes(number.to_le_bytes());
+            Ok(Digest::new(Kind::$kind, bits).empty_if(bits == 0))
         }
     )*};
 }
@@ -303,7 +333,8 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
     #[inline]
     fn serialize_u8(self, byte: u8) -> Result<Digest, EncodeError> {
         self.out.unsigned(byte.into());
-        Ok(Digest { hash: Digest::of_byte(byte), is_nil: false })
+        let look = if byte == 0 { Look::Empty } else { Look::Full };
+        Ok(Digest { hash: Digest::of_byte(byte), look, is_some: false })
     }
 
     fn serialize_i128(self, number: i128) -> Result<Digest, EncodeError> {
@@ -317,17 +348,17 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
     #[inline]
     fn serialize_bool(self, value: bool) -> Result<Digest, EncodeError> {
         self.out.raw(&[if value { TRUE } else { FALSE }]);
-        Ok(Digest::new(Kind::Bool, value.into()))
+        Ok(Digest::new(Kind::Bool, value.into()).empty_if(!value))
     }
 
     fn serialize_f32(self, number: f32) -> Result<Digest, EncodeError> {
         self.out.marked(FLOAT_32, &number.to_be_bytes());
-        Ok(Digest::new(Kind::F32, float_bits(number.into())))
+        Ok(Digest::new(Kind::F32, float_bits(number.into())).empty_if(number == 0.0))
     }
 
     fn serialize_f64(self, number: f64) -> Result<Digest, EncodeError> {
         self.out.marked(FLOAT_64, &number.to_be_bytes());
-        Ok(Digest::new(Kind::F64, float_bits(number)))
+        Ok(Digest::new(Kind::F64, float_bits(number)).empty_if(number == 0.0))
     }
 
     fn serialize_char(self, value: char) -> Result<Digest, EncodeError> {
@@ -338,18 +369,18 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
     #[inline]
     fn serialize_str(self, text: &str) -> Result<Digest, EncodeError> {
         self.out.text(text)?;
-        Ok(Digest::new(Kind::Text, hash_bytes(text.as_bytes())))
+        Ok(Digest::new(Kind::Text, hash_bytes(text.as_bytes())).empty_if(text.is_empty()))
     }
 
     #[inline]
     fn serialize_bytes(self, bytes: &[u8]) -> Result<Digest, EncodeError> {
         self.note_hazard(Hazard::Bytes);
-        if self.form == Form::ReadableArrays {
+        if self.form >= Form::ReadableArrays {
             self.byte_sequence(bytes.iter(), bytes.len())?;
         } else {
             self.out.bytes(bytes)?;
         }
-        Ok(Digest::new(Kind::Bytes, hash_bytes(bytes)))
+        Ok(Digest::new(Kind::Bytes, hash_bytes(bytes)).empty_if(bytes.is_empty()))
     }
 
     #[inline]
@@ -361,14 +392,13 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
     fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Result<Digest, EncodeError> {
         self.check_stack()?;
         let nil_index = self.next_nil;
+        self.order = self.order.of_child::<T>();
         let content = value.serialize(&mut *self)?;
-        if !content.is_nil {
-            return Ok(Digest::new(Kind::Some, content.hash));
+        if content.look == Look::Nil {
+            // The output is the same as for `None`, so the `Some` has to be recorded separately.
+            self.somes.push(SomeNil { index: nil_index.to_le_bytes(), place: self.place });
         }
-
-        // The output is the same as for `None`, so the `Some` has to be recorded separately.
-        self.somes.push(SomeNil { index: nil_index.to_le_bytes(), place: self.place });
-        Ok(Digest::NONE)
+        Ok(Digest { look: content.look, is_some: true, ..Digest::new(Kind::Some, content.hash) })
     }
 
     #[inline]
@@ -378,8 +408,14 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
     }
 
     fn serialize_unit_struct(self, name: &'static str) -> Result<Digest, EncodeError> {
-        self.out.header(Header::Array, 0)?;
-        Ok(Digest::new(Kind::Unit, hash_bytes(name.as_bytes())))
+        let look = if self.form == Form::LikeJson {
+            self.nil();
+            Look::Nil
+        } else {
+            self.out.header(Header::Array, 0)?;
+            Look::Empty
+        };
+        Ok(Digest { look, ..Digest::new(Kind::Unit, hash_bytes(name.as_bytes())) })
     }
 
     #[inline]
@@ -402,9 +438,10 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
             return self.extension(value);
         }
         self.check_stack()?;
+        self.order = self.order.of_content(name).of_child::<T>();
         let content = value.serialize(self)?;
         let hash = Digest::new(Kind::Newtype, pair(hash_bytes(name.as_bytes()), content.hash)).hash;
-        Ok(Digest { hash, is_nil: content.is_nil })
+        Ok(Digest { hash, ..content })
     }
 
     fn serialize_newtype_variant<T: ?Sized + Serialize>(
@@ -416,6 +453,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
     ) -> Result<Digest, EncodeError> {
         self.descend()?;
         self.begin_variant(variant)?;
+        self.order = self.order.of_content(name).of_child::<T>();
         let content = value.serialize(&mut *self).map_err(|error| error.within(variant))?;
         let digest = variant_digest(variant, pair(hash_bytes(name.as_bytes()), content.hash));
         self.leave(digest);
@@ -494,6 +532,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
             && size_of::<I::IntoIter>() <= size_of::<std::slice::Iter<'_, u8>>();
         if let Some(len) = len
             && is_like_slice
+            && !self.order.counts()
             && items.peek().and_then(as_byte).is_some()
         {
             return self.byte_sequence(items, len);

@@ -45,8 +45,6 @@ pub(crate) enum Cause {
     },
     OutOfStack,
     NoThread,
-    /// The value needs a format prefix, but must stay readable by the first release.
-    NeedsPrefix,
     /// Deserialization failed with this message, from which all values have been removed.
     Invalid(String),
     MissingField,
@@ -137,7 +135,6 @@ impl DecodeError {
             RmpError::InvalidMarkerRead(_) | RmpError::InvalidDataRead(_) => {
                 return Self::new(path, Cause::Invalid("the data ends early".to_owned()));
             }
-            RmpError::DepthLimitExceeded => return Self::new(path, Cause::NeedsPrefix),
             _ => return Self::new(path, Cause::Invalid("the data has another type".to_owned())),
         };
 
@@ -234,9 +231,8 @@ impl Display for EncodeError {
                 "serde cannot read 128-bit integers in flattened fields or in enums that are \
                  untagged or internally tagged: use a smaller integer or a string"
             }
-            (Some(Hazard::TwoRepresentations | Hazard::Bytes), _) | (_, Cause::NeedsPrefix) => {
-                "if a node runs the first release of quorate, finish the upgrade; otherwise avoid \
-                 `flatten`, `untagged` and `tag` around it"
+            (Some(Hazard::TwoRepresentations | Hazard::Bytes), _) => {
+                "avoid `flatten`, `untagged` and `tag` around it"
             }
             (_, Cause::TooDeep { .. } | Cause::OutOfStack) => "store its parts in a list or a map",
             (_, Cause::MissingField) => "add `#[serde(default)]` to it",
@@ -292,7 +288,6 @@ impl Display for Cause {
             Self::TooDeep { max_levels } => write!(f, "is nested deeper than {max_levels} levels"),
             Self::OutOfStack => f.write_str("is nested too deeply for the stack"),
             Self::NoThread => f.write_str("needs a thread for its check, and none can be started"),
-            Self::NeedsPrefix => f.write_str("cannot be read by the first release of quorate"),
             Self::Invalid(reason) => write!(f, "cannot be read: {reason}"),
             Self::MissingField => f.write_str("is missing in the stored data"),
             Self::UnknownField => f.write_str("is unknown to the reader, and would be lost"),

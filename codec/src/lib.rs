@@ -7,7 +7,8 @@
 // - Writing: `encoder` and `compound` are the serializer, and `output` writes the tokens.
 // - Reading: `reader` runs serde, and `strict` observes it.
 // - Checks: `check` verifies round trips, and `loss` finds dropped fields.
-// - Headers of a stored value: `form` and `somes`.
+// - Fingerprints: `digest` has the hashes, and `order` says where the order of a list counts.
+// - Headers of a stored value: `headers` has the layout of `explicit`, `somes` and `form`.
 // - Temporary files for large snapshots: `spool` and `spill`.
 mod byte;
 mod check;
@@ -18,11 +19,14 @@ mod empty;
 mod encode;
 mod encoder;
 mod error;
+mod explicit;
 mod form;
+mod headers;
 mod limits;
 mod loss;
 #[doc(hidden)]
 pub mod node;
+mod order;
 mod outline;
 mod output;
 mod parts;

@@ -68,9 +68,7 @@ pub(crate) fn check<T: Serialize + DeserializeOwned>(
         return Ok(());
     }
 
-    // A value that serializes differently each time cannot be compared.
-    let Some(expected) = fingerprint(value) else { return Ok(()) };
-    let mut probes = Probes { data, reader, expected, conversions, passed: BTreeSet::new() };
+    let Some(mut probes) = Probes::new::<T>(data, reader, conversions) else { return Ok(()) };
     for part in missing {
         // The same value under a different name suggests an alias.
         let is_renamed = unmatched.take_with_any_name(part.value);
@@ -158,7 +156,7 @@ impl Unmatched {
 }
 
 /// Runs the probes for one value, and caches their results.
-struct Probes<'a> {
+pub(crate) struct Probes<'a> {
     data: &'a [u8],
     reader: Reader,
     /// The fingerprint of the value decoded from the unmodified `data`.
@@ -180,9 +178,21 @@ enum Question {
     Converted(u64),
 }
 
-impl Probes<'_> {
+impl<'a> Probes<'a> {
+    /// Returns `None` if the value serializes differently each time, and so cannot be compared.
+    pub(crate) fn new<T: Serialize + DeserializeOwned>(
+        data: &'a [u8],
+        reader: Reader,
+        conversions: Conversions,
+    ) -> Option<Self> {
+        // Garbage shifts the numbers of the nils, so probes decode without the `Some` list. The
+        // value with which they are compared must be decoded in the same way.
+        let expected = fingerprint(&reader.read::<T>(data, &[]).ok()?.value)?;
+        Some(Self { data, reader, expected, conversions, passed: BTreeSet::new() })
+    }
+
     /// Fails if the missing `part` is ignored, or converted although this is forbidden.
-    fn check_part<T: Serialize + DeserializeOwned>(
+    pub(crate) fn check_part<T: Serialize + DeserializeOwned>(
         &mut self,
         part: &Part,
         is_renamed: bool,
@@ -228,7 +238,7 @@ impl Probes<'_> {
     /// `None` if decoding fails.
     fn read_with<T: Serialize + DeserializeOwned>(&self, part: &Part, wrong: &[u8]) -> Option<u64> {
         let data = [&self.data[..part.range.start], wrong, &self.data[part.range.end..]].concat();
-        let reading = self.reader.read::<T>(&data).ok()?;
+        let reading = self.reader.read::<T>(&data, &[]).ok()?;
         encoder::hash(&reading.value, UNLIMITED, None).ok()
     }
 }

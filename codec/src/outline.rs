@@ -72,10 +72,7 @@ impl Outline {
             return;
         }
         let field = &mut self.fields[self.current];
-        // As in the fingerprint, a `None` field hashes like a missing one.
-        if value != Digest::NONE {
-            field.sum = field.sum.wrapping_add(value.hash);
-        }
+        field.sum = field.sum.wrapping_add(value.hash);
         self.current = field.parent;
     }
 

@@ -189,7 +189,7 @@ impl<'a> Output<'a> {
 }
 
 /// Inserts `bytes` into `out` at `position`.
-pub(crate) fn insert(out: &mut BytesMut, position: usize, bytes: &[u8]) {
+fn insert(out: &mut BytesMut, position: usize, bytes: &[u8]) {
     if bytes.is_empty() {
         return;
     }

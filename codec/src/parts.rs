@@ -17,6 +17,10 @@ use crate::output::{FALSE, FLOAT_32, FLOAT_64, NIL, TRUE};
 pub(crate) struct Part {
     /// The hash of the nearest enclosing string key, which is usually the field name.
     pub(crate) name: u64,
+    /// A hash of all enclosing string keys.
+    pub(crate) path: u64,
+    /// The index of the map entry whose value this is, if that entry has a string key.
+    pub(crate) entry: Option<u32>,
     /// The hash of the value. Equal numbers have one hash, whatever their type.
     pub(crate) value: u64,
     /// The position of the part in the data.
@@ -28,20 +32,20 @@ pub(crate) struct Part {
 
 /// Calls `visit` for each part of `data`, up to the first invalid byte.
 pub(crate) fn for_each_part(data: &[u8], mut visit: impl FnMut(Part)) {
-    _ = Cursor { data, position: 0 }.walk(0, Role::Element, &mut visit);
+    _ = Cursor::new(data).walk(Location::default(), &mut visit);
 }
 
 /// Returns the string keys on the path to the byte at `position`, outermost first.
 pub(crate) fn keys_to(data: &[u8], position: usize) -> Vec<&str> {
     let mut keys = Vec::new();
-    let mut cursor = Cursor { data, position: 0 };
+    let mut cursor = Cursor::new(data);
     _ = cursor.seek(position, &mut keys);
     keys.into_iter().filter_map(|key| str::from_utf8(key).ok()).collect()
 }
 
 /// Returns how deeply the collections in `data` are nested, but at most `max`. Uses no recursion.
 pub(crate) fn depth(data: &[u8], max: usize) -> usize {
-    let mut cursor = Cursor { data, position: 0 };
+    let mut cursor = Cursor::new(data);
     // For each open collection, the number of values that are still to come.
     let mut remaining: Vec<usize> = Vec::new();
     let mut deepest = 0;
@@ -68,15 +72,16 @@ pub(crate) fn depth(data: &[u8], max: usize) -> usize {
 struct Cursor<'a> {
     data: &'a [u8],
     position: usize,
+    /// The number of map entries that `walk` has begun.
+    entries: u32,
 }
 
-/// How a value relates to the collection that contains it.
-#[derive(Clone, Copy, Eq, PartialEq)]
-enum Role {
-    /// The value of a map entry with a string key.
-    Field,
-    /// Any other value, including the outermost one.
-    Element,
+/// Where a value is. The fields are those of [`Part`].
+#[derive(Clone, Copy, Default)]
+struct Location {
+    name: u64,
+    path: u64,
+    entry: Option<u32>,
 }
 
 /// The data is truncated, or is not MessagePack.
@@ -95,13 +100,14 @@ enum Token<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// Visits the parts of the next value. `name` is the hash of the enclosing string key.
-    fn walk(
-        &mut self,
-        name: u64,
-        role: Role,
-        visit: &mut impl FnMut(Part),
-    ) -> Result<(), Malformed> {
+    const fn new(data: &'a [u8]) -> Self {
+        Self { data, position: 0, entries: 0 }
+    }
+
+    /// Visits the parts of the next value.
+    fn walk(&mut self, at: Location, visit: &mut impl FnMut(Part)) -> Result<(), Malformed> {
+        let Location { name, path, entry } = at;
+        let inner = Location { entry: None, ..at };
         let start = self.position;
         let token = self.token().ok_or(Malformed)?;
         let (value, is_empty) = match token {
@@ -115,17 +121,17 @@ impl<'a> Cursor<'a> {
                 let hashes = bytes.iter().map(|&byte| integer_hash(byte.into()));
                 (hashes.fold(0, u64::wrapping_add), bytes.is_empty())
             }
-            Token::Array(len) => (self.walk_array(len, name, visit)?, len == 0),
+            Token::Array(len) => (self.walk_array(len, inner, visit)?, len == 0),
             Token::Map(len) => {
-                self.walk_map(len, name, visit)?;
+                self.walk_map(len, inner, visit)?;
                 (Digest::new(Kind::Map, 0).hash, len == 0)
             }
         };
 
         let is_text = matches!(token, Token::Text(_));
         let range = start..self.position;
-        let is_empty_field = role == Role::Field && is_empty;
-        visit(Part { name, value, range, is_text, is_empty_field });
+        let is_empty_field = entry.is_some() && is_empty;
+        visit(Part { name, path, entry, value, range, is_text, is_empty_field });
         Ok(())
     }
 
@@ -134,14 +140,14 @@ impl<'a> Cursor<'a> {
     fn walk_array(
         &mut self,
         len: usize,
-        name: u64,
+        at: Location,
         visit: &mut impl FnMut(Part),
     ) -> Result<u64, Malformed> {
         if let Some(sum) = self.sum_of_numbers(len) {
             return Ok(sum);
         }
         for _ in 0..len {
-            self.walk(name, Role::Element, visit)?;
+            self.walk(at, visit)?;
         }
         Ok(Digest::new(Kind::Sequence, 0).hash)
     }
@@ -162,16 +168,19 @@ impl<'a> Cursor<'a> {
     fn walk_map(
         &mut self,
         len: usize,
-        name: u64,
+        at: Location,
         visit: &mut impl FnMut(Part),
     ) -> Result<(), Malformed> {
         for _ in 0..len {
+            let entry = Some(self.entries);
+            self.entries = self.entries.wrapping_add(1);
             if let Some(key) = self.text() {
-                self.walk(hash_bytes(key), Role::Field, visit)?;
+                let name = hash_bytes(key);
+                self.walk(Location { name, path: pair(at.path, name), entry }, visit)?;
             } else {
                 // The key is not a field name, so visit both the key and the value as elements.
-                self.walk(name, Role::Element, visit)?;
-                self.walk(name, Role::Element, visit)?;
+                self.walk(at, visit)?;
+                self.walk(at, visit)?;
             }
         }
         Ok(())

@@ -12,10 +12,11 @@ use serde::{Deserialize as _, Serialize};
 
 use crate::error::{Cause, DecodeError, Path, is_identifier};
 use crate::form::Form;
+use crate::headers::Index;
 use crate::limits::UNLIMITED;
 use crate::outline::Outline;
 use crate::parts;
-use crate::somes::{NilIndex, Somes};
+use crate::somes::Somes;
 use crate::spool::SpoolReader;
 use crate::strict::{BufferedBytes, Seen, Strict};
 
@@ -24,8 +25,6 @@ use crate::strict::{BufferedBytes, Seen, Strict};
 pub(crate) struct Reader {
     pub(crate) form: Form,
     pub(crate) buffered_bytes: BufferedBytes,
-    /// Whether to fail at 1,024 nested collections, as the first release does.
-    pub(crate) is_shallow: bool,
 }
 
 /// A decoded value, and what was observed while decoding it.
@@ -66,35 +65,17 @@ impl Reader {
         Self { form, ..Self::default() }
     }
 
-    /// Reads all of `data`, which has no prefix.
-    pub(crate) fn read<T: DeserializeOwned>(self, data: &[u8]) -> Result<Reading<T>, DecodeError> {
-        self.read_once(data, &[])
-    }
-
-    /// Like `read`, but restores the `Some` around each nil in `somes`.
-    pub(crate) fn read_with_somes<T: DeserializeOwned>(
+    /// Reads all of `data`, which has no headers, and restores the `Some` around each nil in
+    /// `somes`.
+    pub(crate) fn read<T: DeserializeOwned>(
         self,
         data: &[u8],
-        somes: &[NilIndex],
-    ) -> Result<Reading<T>, DecodeError> {
-        match self.read_once(data, somes) {
-            // The list no longer fits if an `Option` was removed from the type. Try without it.
-            Err(_) if !somes.is_empty() => self.read(data),
-            result => result,
-        }
-    }
-
-    fn read_once<T: DeserializeOwned>(
-        self,
-        data: &[u8],
-        somes: &[NilIndex],
+        somes: &[Index],
     ) -> Result<Reading<T>, DecodeError> {
         let mut deserializer = Deserializer::from_read_ref(data);
-        if !self.is_shallow {
-            deserializer.set_max_depth(usize::MAX);
-        }
+        deserializer.set_max_depth(usize::MAX);
         let seen = Seen {
-            is_human_readable: self.form.is_human_readable(),
+            form: self.form,
             buffered_bytes: self.buffered_bytes,
             somes: Somes::new(somes),
             ..Seen::default()
@@ -122,24 +103,18 @@ impl Reader {
         })
     }
 
-    /// Streams a value from `data`, which has no prefix. Returns `None` after any failure.
+    /// Streams a value from `data`, which has no headers. Returns `None` after any failure.
     ///
     /// A `Deserialize` that needs to borrow strings from its input cannot work on a stream, so the
     /// caller should then try again with a slice.
     pub(crate) fn stream<T: DeserializeOwned>(
         self,
         data: SpoolReader<'_>,
-        somes: &[NilIndex],
+        somes: &[Index],
     ) -> Option<Streamed<T>> {
         let mut deserializer = Deserializer::new(data);
-        if !self.is_shallow {
-            deserializer.set_max_depth(usize::MAX);
-        }
-        let seen = Seen {
-            is_human_readable: self.form.is_human_readable(),
-            somes: Somes::new(somes),
-            ..Seen::default()
-        };
+        deserializer.set_max_depth(usize::MAX);
+        let seen = Seen { form: self.form, somes: Somes::new(somes), ..Seen::default() };
 
         // When it cannot borrow, such a type may also panic, or swallow the error and use a
         // default.

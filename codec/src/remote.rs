@@ -4,10 +4,10 @@ use serde::de::DeserializeOwned;
 
 use crate::check::INLINE_LEVELS_MAX;
 use crate::error::{Cause, DecodeError, Path};
-use crate::form::Form;
+use crate::headers::Headers;
+use crate::parts;
 use crate::reader::Reader;
 use crate::stack::on_large_stack;
-use crate::{parts, somes};
 
 /// Runs `read`, which decodes `bytes`, on a stack that is large enough.
 ///
@@ -18,8 +18,7 @@ pub fn with_stack_for<T: Send>(
     bytes: &[u8],
     read: impl FnOnce() -> Result<T, DecodeError> + Send,
 ) -> Result<T, DecodeError> {
-    let (_, rest) = somes::split(bytes);
-    let (_, data) = Form::split(rest)?;
+    let (_, data) = Headers::split(bytes)?;
     let depth = parts::depth(data, DEPTH_MAX + 1);
     if depth <= INLINE_LEVELS_MAX {
         return read();
@@ -36,9 +35,8 @@ pub fn with_stack_for<T: Send>(
 #[doc(hidden)]
 pub fn decode_reply<T: DeserializeOwned + Send>(bytes: &[u8]) -> Result<T, DecodeError> {
     with_stack_for(bytes, || {
-        let (somes, rest) = somes::split(bytes);
-        let (form, data) = Form::split(rest)?;
-        Ok(Reader::of(form.unwrap_or_default()).read_with_somes(data, somes)?.value)
+        let (headers, data) = Headers::split(bytes)?;
+        Ok(Reader::of(headers.form.unwrap_or_default()).read(data, headers.somes)?.value)
     })
 }
 

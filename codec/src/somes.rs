@@ -1,14 +1,8 @@
 //! Preserves the `Some` around a value that is written as nil, such as `Some(None)` or `Some(())`.
 //!
 //! MessagePack writes `Some(x)` as plain `x`, so these values would be decoded as `None`. To
-//! prevent that, a *`Some` list* in front of the stored value identifies the affected nils:
-//!
-//! ```text
-//! 0xc1 | 4 | u32 count | u32 index of a nil, .. | stored value
-//! ```
-//!
-//! The nils of a value are numbered from 0, and each is listed once for every `Some` around it.
-//! Integers are little-endian. Stripping the list leaves a value that release 0.1.1 can read.
+//! prevent that, a *`Some` list* in front of the stored value identifies the affected nils. The
+//! nils of a value are numbered from 0, and each is listed once for every `Some` around it.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -17,15 +11,12 @@ use std::marker::PhantomData;
 use serde::de::{Deserializer, Error, Visitor};
 use serde::forward_to_deserialize_any;
 
-use crate::form::NEVER_USED;
-
-/// The index of a nil, as it is stored.
-pub(crate) type NilIndex = [u8; 4];
+use crate::headers::Index;
 
 /// One `Some` around a nil.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct SomeNil {
-    pub(crate) index: NilIndex,
+    pub(crate) index: Index,
     pub(crate) place: Place,
 }
 
@@ -45,13 +36,18 @@ impl Place {
 
 /// Builds the `Some` list for a value.
 ///
-/// `written` has every `Some` around a nil in the value. `added` has those that the type's own
+/// `written` has every `Some` around a nil in the value. `added` returns those that the type's own
 /// `Deserialize` restores, as the usual `deserialize_with` for `Option<Option<T>>` does. They are
 /// left out of the list, or the reader would restore them twice.
-pub(crate) fn list_of(written: &[SomeNil], added: &[SomeNil]) -> Vec<NilIndex> {
+pub(crate) fn list_of(written: &[SomeNil], added: impl FnOnce() -> Vec<SomeNil>) -> Vec<Index> {
+    // `added` decodes the whole value, which most values do not need.
+    if written.is_empty() {
+        return Vec::new();
+    }
+
     // A run of equal entries stands for nested `Some`s around the same nil.
     let added: BTreeMap<Place, usize> =
-        added.chunk_by(SomeNil::eq).map(|somes| (somes[0].place, somes.len())).collect();
+        added().chunk_by(SomeNil::eq).map(|somes| (somes[0].place, somes.len())).collect();
 
     let mut list = Vec::new();
     for somes in written.chunk_by(SomeNil::eq) {
@@ -61,43 +57,15 @@ pub(crate) fn list_of(written: &[SomeNil], added: &[SomeNil]) -> Vec<NilIndex> {
     list
 }
 
-/// Encodes a `Some` list. An empty list takes no bytes.
-pub(crate) fn encode_list(somes: &[NilIndex]) -> Vec<u8> {
-    match u32::try_from(somes.len()) {
-        Ok(0) | Err(_) => Vec::new(),
-        Ok(count) => [&[NEVER_USED, LIST], &count.to_le_bytes()[..], somes.as_flattened()].concat(),
-    }
-}
-
-/// Returns the size in bytes that a list's header declares, or `None` if `head` is no such header.
-pub(crate) fn claimed_bytes(head: &[u8]) -> Option<usize> {
-    let count = u32::from_le_bytes(*head.strip_prefix(&[NEVER_USED, LIST])?.first_chunk()?);
-    (count as usize).checked_mul(size_of::<NilIndex>())?.checked_add(HEAD_BYTES)
-}
-
-/// Returns the size in bytes of the `Some` list at the start of `value`, or 0 if there is none.
-#[doc(hidden)]
-#[must_use]
-pub fn somes_bytes(value: &[u8]) -> usize {
-    claimed_bytes(value).filter(|bytes| *bytes <= value.len()).unwrap_or(0)
-}
-
-/// Splits `value` into its `Some` list, which may be empty, and the remaining bytes.
-pub(crate) fn split(value: &[u8]) -> (&[NilIndex], &[u8]) {
-    let (list, rest) = value.split_at(somes_bytes(value));
-    let numbers = list.get(HEAD_BYTES..).unwrap_or_default();
-    (numbers.as_chunks().0, rest)
-}
-
 /// A cursor over a `Some` list, which advances as the decoder encounters nils.
 #[derive(Debug, Default)]
 pub(crate) struct Somes<'a> {
-    rest: Cell<&'a [NilIndex]>,
+    rest: Cell<&'a [Index]>,
     next_nil: Cell<u32>,
 }
 
 impl<'a> Somes<'a> {
-    pub(crate) const fn new(list: &'a [NilIndex]) -> Self {
+    pub(crate) const fn new(list: &'a [Index]) -> Self {
         Self { rest: Cell::new(list), next_nil: Cell::new(0) }
     }
 
@@ -151,12 +119,6 @@ impl<'de, E: Error> Deserializer<'de> for Nil<E> {
         unit unit_struct seq tuple tuple_struct map struct enum identifier ignored_any
     }
 }
-
-/// The byte after 0xc1 that marks a `Some` list. The values 0 to 3 mark a form prefix.
-pub(crate) const LIST: u8 = 4;
-
-/// The size of the list's header: two marker bytes and the count.
-pub(crate) const HEAD_BYTES: usize = 6;
 
 /// The most `Some`s around one nil, so that a malicious list cannot overflow the stack.
 const NESTED_MAX: usize = 16;

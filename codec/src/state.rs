@@ -7,16 +7,17 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::check::{ReadBack, Written, added_somes, choose_somes, needs_prefix_or_error};
+use crate::check::{ReadBack, Written, added_somes, headers_or_error, needs_prefix};
 use crate::decode::decode_state;
 use crate::encoder::{self, Encoded, Limits};
 use crate::error::{Cause, DecodeError, EncodeError, Path};
-use crate::form::{Form, PREFIX_BYTES, Prefixes};
-use crate::limits::{RELEASED_LEVELS, UNLIMITED};
+use crate::form::Form;
+use crate::headers::{Headers, Index, LIST_HEAD_BYTES, LISTS_MAX, PREFIX_BYTES, list_bytes};
+use crate::limits::UNLIMITED;
 use crate::outline::Outline;
 use crate::reader::Reader;
 use crate::shape::Shape;
-use crate::somes::{self, NilIndex};
+use crate::somes;
 use crate::spool::Spool;
 
 /// Appends the state `value` to `out`, and checks that it round-trips. After an error, the caller
@@ -27,14 +28,9 @@ use crate::spool::Spool;
 pub fn encode_state<T: Serialize + DeserializeOwned>(
     value: T,
     form: Form,
-    prefixes: Prefixes,
     mut out: Spool,
 ) -> Result<Spool, EncodeError> {
-    let max_levels = match prefixes {
-        Prefixes::Forbidden => RELEASED_LEVELS,
-        Prefixes::Allowed | Prefixes::WithSomes => STATE_LEVELS_MAX,
-    };
-    let limits = Limits { max_levels, ..UNLIMITED };
+    let limits = Limits { max_levels: STATE_LEVELS_MAX, ..UNLIMITED };
 
     // The headers depend on the result of the check, so leave a gap for them.
     let start = out.bytes();
@@ -43,26 +39,25 @@ pub fn encode_state<T: Serialize + DeserializeOwned>(
     let encoded = encoder::write_spooled(&value, form, limits, &mut out, Some(&mut outline))?;
     drop(value);
 
-    // Check the round trip, and decide whether a `Some` list is needed (see `somes.rs`).
     let find_added_somes = || match Reader::of(form).stream::<T>(out.reader(start), &[]) {
         Some(reading) => encoder::somes_of(&reading.value, form),
         // The check below reports an unreadable spool.
         None => added_somes::<T>(&out.read_at(start, usize::MAX).unwrap_or_default(), form),
     };
-    let (read_back, mut head) = choose_somes(&encoded, prefixes, find_added_somes, |somes| {
-        let spooled = Spooled { spool: &out, start, somes };
-        if let Some(needs_prefix) = spooled.read_back::<T>(&encoded, form, prefixes) {
-            return Ok(ReadBack { needs_prefix, difference: None });
-        }
-        // Streaming could not confirm the round trip, so run the full check in memory.
-        let data = out.read_at(start, usize::MAX).map_err(Cause::from)?;
-        Written { data: &data, encoded: &encoded, somes, form, prefixes }.read_back::<T>()
-    });
+    let somes = &somes::list_of(&encoded.somes, find_added_somes);
 
-    if needs_prefix_or_error(read_back, || outline)? {
-        head.extend(form.prefix());
-    }
-    out.fill(header_gap, &head);
+    let spooled = Spooled { spool: &out, start, somes };
+    let read_back = match spooled.read_back::<T>(&encoded, form) {
+        Some(needs_prefix) => Ok(ReadBack { needs_prefix, difference: None }),
+        // Streaming could not confirm the round trip, so run the full check in memory.
+        None => {
+            let data = out.read_at(start, usize::MAX).map_err(Cause::from)?;
+            Written { data: &data, encoded: &encoded, somes, form }.read_back::<T>()
+        }
+    };
+
+    let headers = Headers { explicit: &encoded.explicit, somes, form: Some(form) };
+    out.fill(header_gap, &headers_or_error(read_back, headers, || outline)?);
     Ok(out)
 }
 
@@ -73,35 +68,38 @@ pub fn decode_spooled_state<T: Serialize + DeserializeOwned>(
     start: usize,
     migrate: impl FnOnce(&[u8]) -> Option<T>,
 ) -> Result<T, DecodeError> {
-    let read = |max_bytes| {
+    let read = |offset: usize, max_bytes| {
         spool
-            .read_at(start, max_bytes)
+            .read_at(start + offset, max_bytes)
             .map_err(|error| DecodeError::new(Path::default(), error.into()))
     };
 
-    // Parse the optional headers: first the `Some` list, then the prefix that names the form.
-    let list_bytes = somes::claimed_bytes(&read(somes::HEAD_BYTES)?).unwrap_or(0);
-    let head = read(list_bytes.saturating_add(PREFIX_BYTES))?;
-    let (somes, rest) = somes::split(&head);
-    let (prefix, rest) = Form::split(rest)?;
+    // Load only the headers. A list that claims more bytes than there are fails in `split`.
+    let mut lists_bytes = 0;
+    for _ in 0..LISTS_MAX {
+        let bytes = list_bytes(&read(lists_bytes, LIST_HEAD_BYTES)?).unwrap_or(0);
+        lists_bytes = lists_bytes.saturating_add(bytes).min(spool.bytes() - start);
+    }
+    let head = read(0, lists_bytes + PREFIX_BYTES)?;
+    let (Headers { somes, form, .. }, rest) = Headers::split(&head)?;
 
     let data = Spooled { spool: &spool, start: start + head.len() - rest.len(), somes };
-    if let Some(value) = data.read_unchanged(prefix) {
+    if let Some(value) = data.read_unchanged(form) {
         return Ok(value);
     }
 
     // Fall back to decoding in memory.
-    let bytes = read(usize::MAX)?;
+    let bytes = read(0, usize::MAX)?;
     drop(spool);
     decode_state(&bytes, migrate)
 }
 
-/// MessagePack without a prefix, from `start` to the end of a spool.
+/// MessagePack without headers, from `start` to the end of a spool.
 #[derive(Clone, Copy)]
 struct Spooled<'a> {
     spool: &'a Spool,
     start: usize,
-    somes: &'a [NilIndex],
+    somes: &'a [Index],
 }
 
 impl Spooled<'_> {
@@ -111,25 +109,14 @@ impl Spooled<'_> {
         self,
         encoded: &Encoded,
         form: Form,
-        prefixes: Prefixes,
     ) -> Option<bool> {
-        let is_for_first_release = prefixes == Prefixes::Forbidden;
-        let reader = Reader { is_shallow: is_for_first_release, ..Reader::of(form) };
-        let reading = reader.stream::<T>(self.spool.reader(self.start), self.somes)?;
-        let has_ignored_field = reading.has_unknown_field || reading.has_empty_field;
-        // The first release rejects skipped fields, and does not know the readable forms.
-        if is_for_first_release && (has_ignored_field || form.is_human_readable()) {
-            return None;
-        }
-
+        let reading = Reader::of(form).stream::<T>(self.spool.reader(self.start), self.somes)?;
         if encoder::hash(&reading.value, UNLIMITED, None).ok()? != encoded.fingerprint {
             return None;
         }
 
-        // The same rule as in `Written::read_back`, which gives the reasons.
-        let may_lose_fields = reading.has_buffer || has_ignored_field;
-        let is_deep = encoded.levels >= RELEASED_LEVELS;
-        Some(!is_for_first_release && (may_lose_fields || is_deep || form.is_human_readable()))
+        let has_ignored_field = reading.has_unknown_field || reading.has_empty_field;
+        Some(needs_prefix(form, reading.has_buffer || has_ignored_field))
     }
 
     /// Decodes the value. Returns `None` if data may have been lost, or a migration may be needed.

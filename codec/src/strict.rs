@@ -15,12 +15,13 @@ use serde::de::{
 };
 
 use crate::empty::IsEmpty;
+use crate::form::Form;
 use crate::somes::Somes;
 
 /// The state that all wrappers share while one value is decoded: settings, then observations.
 #[derive(Debug, Default)]
 pub(crate) struct Seen<'de> {
-    pub(crate) is_human_readable: bool,
+    pub(crate) form: Form,
     pub(crate) buffered_bytes: BufferedBytes,
     /// Tells which nils must be decoded as `Some`; see `somes.rs`.
     pub(crate) somes: Somes<'de>,
@@ -103,20 +104,33 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Strict<'_, 'de, D> {
         deserialize_f32() deserialize_f64() deserialize_string() deserialize_bytes()
         deserialize_byte_buf() deserialize_option() deserialize_unit() deserialize_seq()
         deserialize_map()
-        deserialize_newtype_struct(name: &'static str)
         deserialize_tuple(len: usize)
         deserialize_tuple_struct(name: &'static str, len: usize)
         deserialize_struct(name: &'static str, fields: &'static [&'static str])
         deserialize_enum(name: &'static str, variants: &'static [&'static str])
     }
 
-    /// The visitor is deliberately not wrapped. A unit struct is stored as an empty array, and our
-    /// `visit_unit` would count it as a nil.
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, D::Error> {
+        // A `RawValue` writes itself as a struct with one field, and expects a map when it is read.
+        if name == RAW_JSON {
+            return self.deserialize_map(visitor);
+        }
+        self.inner.deserialize_newtype_struct(name, Strict::new(visitor, self.seen))
+    }
+
     fn deserialize_unit_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, D::Error> {
+        if self.seen.form == Form::LikeJson {
+            return self.deserialize_unit(visitor);
+        }
+        // The other forms store an empty array, which a wrapped visitor would count as a nil.
         self.inner.deserialize_unit_struct(name, visitor)
     }
 
@@ -149,7 +163,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Strict<'_, 'de, D> {
     }
 
     fn is_human_readable(&self) -> bool {
-        self.seen.is_human_readable
+        self.seen.form.is_human_readable()
     }
 }
 
@@ -327,3 +341,6 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Strict<'_, 'de, A> {
 }
 
 const UUID_BYTES: usize = 16;
+
+/// The name under which `serde_json::value::RawValue` presents itself to a format.
+const RAW_JSON: &str = "$serde_json::private::RawValue";

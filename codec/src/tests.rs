@@ -1,8 +1,10 @@
-//! Shared test support, including the encoder of the first release as a reference.
+//! Shared test support, including the encoder of release 0.1.0 as a reference.
 
 mod attributes;
 mod conformance;
 mod depth;
+mod explicit;
+mod order;
 mod refusals;
 mod released;
 mod somes;
@@ -17,7 +19,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::digest;
-use crate::node::Prefixes::{Allowed, Forbidden};
 use crate::node::*;
 
 trait Value: Clone + Debug + PartialEq + Serialize + DeserializeOwned {}
@@ -33,7 +34,7 @@ macro_rules! values {
 }
 use values;
 
-/// Encodes as the first release does.
+/// Encodes as release 0.1.0 did.
 fn released_bytes<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
     let serializer = rmp_serde::Serializer::new(&mut bytes).with_struct_map();
@@ -42,16 +43,16 @@ fn released_bytes<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 /// Encodes a state as a node does: in the first form that passes.
-fn snapshot<T: Value>(value: &T, prefixes: Prefixes) -> Result<Bytes, EncodeError> {
+fn snapshot<T: Value>(value: &T) -> Result<Bytes, EncodeError> {
     let mut form = Form::default();
     loop {
-        match encode_state(value.clone(), form, prefixes, Bytes::from("head").into()) {
+        match encode_state(value.clone(), form, Bytes::from("head").into()) {
             Ok(spool) => {
                 let mut out = spool.read_at(0, usize::MAX).unwrap();
                 assert_eq!(out.split_to(4), "head");
                 return Ok(out);
             }
-            Err(error) => form = form.next(prefixes).ok_or(error)?,
+            Err(error) => form = form.next().ok_or(error)?,
         }
     }
 }
@@ -97,7 +98,7 @@ fn a_part_of_a_value_and_a_value_with_a_rest_are_refused() {
 }
 
 #[test]
-fn fingerprints_never_change() {
+fn fingerprints_are_equal_on_all_platforms() {
     #[derive(Serialize)]
     enum Command {
         Put { key: &'static str, value: Vec<u8>, ttl: Option<(i64, f64)> },
@@ -110,13 +111,14 @@ fn fingerprints_never_change() {
 fn fingerprints_ignore_order_and_nothing_else() {
     use std::collections::{BTreeMap, BTreeSet};
     assert_eq!(fingerprint(&vec![2_u8, 1]), fingerprint(&BTreeSet::from([1_u8, 2])));
-    assert_eq!(fingerprint(&Some(None::<u8>)), fingerprint(&None::<u8>));
     assert_eq!(fingerprint(&f64::NAN), fingerprint(&-f64::NAN));
     let all = [
         fingerprint(&0_u8),
         fingerprint(&0_u64),
         fingerprint(&Some(0_u8)),
         fingerprint(&None::<u8>),
+        fingerprint(&Some(None::<u8>)),
+        fingerprint(&Some(())),
         fingerprint(&(1_u8, 2_u8)),
         fingerprint(&(2_u8, 1_u8)),
         fingerprint(&vec![1_u8, 2]),
@@ -161,7 +163,7 @@ fn a_value_that_serializes_differently_each_time_only_needs_to_decode() {
         }
     }
     assert_eq!(fingerprint(&Age(0)), None);
-    let command = encode_command(&Age(0), Allowed).unwrap();
+    let command = encode(&Age(0)).unwrap();
     try_command::<Age>(&command, no_migration).unwrap();
-    decode_state::<Age>(&snapshot(&Age(0), Allowed).unwrap(), no_migration).unwrap();
+    decode_state::<Age>(&snapshot(&Age(0)).unwrap(), no_migration).unwrap();
 }

@@ -4,16 +4,13 @@
 //! its own output and compares *fingerprints*, which are hashes of the calls that a value makes to
 //! a serializer. It tries several mappings to MessagePack, called *forms*, until one passes.
 //!
-//! ```text
-//! stored value = [0xc1, form] MessagePack
-//! ```
-//!
 //! *Serde's buffer* is the untyped copy of the input that serde makes for `flatten`, and for
 //! untagged and internally tagged enums. Some types cannot be decoded from it in every form, and it
 //! hides which fields were skipped.
 //!
-//! The two-byte *prefix* is optional, and the first release cannot read it. It is written if the
-//! form requires it, or if serde could skip data unnoticed. Readers check prefixed data for loss.
+//! *Headers* in front of the MessagePack say what it cannot express (`headers.rs`). One of them, the
+//! *prefix*, names the form. It is written if the form requires it, or if serde could skip data
+//! unnoticed. Readers check prefixed data for loss.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -22,7 +19,6 @@ use serde::de::DeserializeOwned;
 use crate::decode::decode_command;
 use crate::encode::encode_command;
 use crate::error::{DecodeError, EncodeError};
-use crate::form::Prefixes;
 use crate::remote::with_stack_for;
 
 /// Encodes `value` as MessagePack, and checks that it round-trips.
@@ -36,14 +32,15 @@ use crate::remote::with_stack_for;
 ///
 /// [`EncodeError`] if the value cannot be serialized, is nested too deeply, or does not round-trip.
 pub fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, EncodeError> {
-    encode_command(value, Prefixes::Allowed)
+    encode_command(value)
 }
 
 /// Decodes a value that [`encode`] wrote, in this or another version of your application.
 ///
 /// # Invariants
 ///
-/// Decoding drops a field that `T` does not have only if that field is empty.
+/// Decoding drops a field that `T` does not have only if that field is empty. A `Some` is
+/// never empty.
 ///
 /// # Errors
 ///

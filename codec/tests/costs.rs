@@ -2,7 +2,7 @@
 #![cfg(test)]
 
 use allocation_counter::measure;
-use quorate_codec::node::{Form, Prefixes, Spool, decode_spooled_state, encode_state};
+use quorate_codec::node::{Form, Spool, decode_spooled_state, encode_state};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -23,16 +23,14 @@ fn without_length<S: Serializer>(texts: &[String], to: S) -> Result<S::Ok, S::Er
 fn assert_bounded<T: Clone + PartialEq + Serialize + DeserializeOwned>(state: &T) {
     let directory = tempfile::tempdir().unwrap();
     let one_copy = measure(|| drop(state.clone())).bytes_max;
-    for prefixes in [Prefixes::Forbidden, Prefixes::Allowed] {
-        let round_trip = measure(|| {
-            let spool = Spool::new(Some(directory.path().to_owned()));
-            let spool = encode_state(state.clone(), Form::default(), prefixes, spool).unwrap();
-            assert!(spool.bytes() > 8 << 20);
-            assert!(decode_spooled_state::<T>(spool, 0, |_| None).unwrap() == *state);
-        });
-        let extra = round_trip.bytes_max - one_copy;
-        assert!(extra < 3 << 20, "{extra} bytes");
-    }
+    let round_trip = measure(|| {
+        let spool = Spool::new(Some(directory.path().to_owned()));
+        let spool = encode_state(state.clone(), Form::default(), spool).unwrap();
+        assert!(spool.bytes() > 8 << 20);
+        assert!(decode_spooled_state::<T>(spool, 0, |_| None).unwrap() == *state);
+    });
+    let extra = round_trip.bytes_max - one_copy;
+    assert!(extra < 3 << 20, "{extra} bytes");
 }
 
 #[test]

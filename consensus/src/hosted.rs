@@ -7,7 +7,7 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
-use quorate_codec::node::{encode_for_peers, is_changed_in_echo, try_value};
+use quorate_codec::node::{is_changed_in_echo, try_value};
 use quorate_core::{Certainty, Instant, Reply, RequestId};
 use quorate_host::internal::Verdict;
 use quorate_host::{Application, Caller, Environment, OnRollback, Running};
@@ -38,8 +38,7 @@ use crate::paxos::{self, Failed, Refused, State};
 /// [`accept_lost_records`](Config::accept_lost_records). They copy the newest remaining value.
 ///
 /// During a rolling upgrade, a write is refused if a connected peer with another
-/// [version](Config::program) could not read it. Peers that are down or run release 0.1.1 are not
-/// asked. While a peer runs 0.1.1, `Some(None)` is stored as `None`.
+/// [version](Config::program) could not read it. Peers that are down are not asked.
 ///
 /// # Examples
 ///
@@ -255,19 +254,16 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
             return Err(RequestError::refused(impairment));
         }
 
-        let trials = self.running.environment().trials();
-        let encode =
-            move || encode_for_peers(&value, trials.has_old_peer()).map_err(RequestError::refused);
-        let mut bytes = encode()?;
+        let bytes = quorate_codec::encode(&value).map_err(RequestError::refused)?;
         if bytes.len() > self.max_value_bytes {
             // The core refuses it at once.
             return Ok(bytes);
         }
 
+        let trials = self.running.environment().trials();
         if !trials.can_check_majority() {
             // Otherwise the write would wait for a majority, and reach it unchecked.
             self.request(|core, now| core.read(now)).await?;
-            bytes = encode()?;
         }
         trials.check(&bytes, None, is_changed_in_echo::<T>).await?;
         Ok(bytes)

@@ -53,8 +53,7 @@ enum Operand {
     Value(Bytes),
     Lease(Option<LeaseId>),
     SignedLease(i64),
-    /// Extends the condition to a range. Release 0.1.1 refuses this variant, whereas it would skip
-    /// a new field of `Compare`, and check only the first key.
+    /// Extends the condition to a range.
     InRange {
         end: Option<Bytes>,
         with: Box<Self>,
@@ -134,11 +133,6 @@ impl Compare {
             Some(Ordering::Greater) => self.accepts.greater,
             None => false,
         }
-    }
-
-    /// Returns whether version 0.1.0 cannot read the condition.
-    pub(crate) const fn needs_version_2(&self) -> bool {
-        matches!(self.with, Operand::SignedLease(_) | Operand::InRange { .. })
     }
 }
 

@@ -58,7 +58,7 @@ use crate::{
 /// If you instead empty all directories and bootstrap again, revisions restart at 1, and other
 /// servers refuse the new fencing tokens. Restoring any backup raises the tokens again, even a
 /// backup of the new, empty cluster. Lease ids are random, so the new cluster refuses writes under
-/// old locks. Only clients of 0.1.1 get ids that can repeat.
+/// old locks.
 ///
 /// # Examples
 ///

@@ -287,23 +287,6 @@ impl StateMachine for Store {
         Ok(Applied { succeeded: true, revision: self.revision(), results })
     }
 
-    /// Returns whether members that still run release 0.1.0 would be unable to read `command`.
-    fn needs_version_2(command: &Command) -> bool {
-        // Exhaustive on purpose: a new command must not reach the members of 0.1.0 by default.
-        match command {
-            Command::Txn(txn) => txn.needs_version_2(),
-            Command::Trim { .. }
-            | Command::SetLimits { .. }
-            | Command::SetNote { .. }
-            | Command::KeepLeases => true,
-            Command::Compact { .. }
-            | Command::Grant { .. }
-            | Command::Renew(_)
-            | Command::Revoke(_)
-            | Command::Expire(_) => false,
-        }
-    }
-
     /// Gives a new lease a random id, unless the caller chose one. This runs once, before the
     /// command is replicated. A counter would reuse ids if the cluster were bootstrapped again.
     fn draw_random_ids(command: &mut Command, mut random: impl FnMut() -> u64) {

@@ -192,11 +192,6 @@ impl Txn {
         std::iter::once(self.first).chain(self.otherwise).collect()
     }
 
-    /// Returns whether a branch has a part that version 0.1.0 does not know.
-    pub(crate) fn needs_version_2(&self) -> bool {
-        self.branches().any(Branch::needs_version_2)
-    }
-
     fn branches(&self) -> impl Iterator<Item = &Branch> {
         std::iter::once(&self.first).chain(&self.otherwise)
     }
@@ -228,14 +223,5 @@ impl Operation {
             | Self::SetValue { .. }
             | Self::Nested(_) => None,
         }
-    }
-}
-
-impl Branch {
-    fn needs_version_2(&self) -> bool {
-        let is_old = |it: &Operation| {
-            matches!(it, Operation::Get(_) | Operation::Put { .. } | Operation::Delete(_))
-        };
-        self.when.iter().any(Compare::needs_version_2) || !self.then.iter().all(is_old)
     }
 }

@@ -112,10 +112,9 @@ fn stored_commands_keep_their_effect_and_stored_states_their_content() {
 }
 
 #[test]
-fn the_commands_of_version_2_say_so_and_keep_their_effect() {
+fn the_commands_of_version_2_keep_their_effect() {
     let mut store = Store::default();
     for command in commands() {
-        assert!(!Store::needs_version_2(&command), "{command:?}");
         _ = store.apply(command);
     }
     let mut limits = store.limits();
@@ -131,7 +130,6 @@ fn the_commands_of_version_2_say_so_and_keep_their_effect() {
         Command::Txn(Txn::new().touch("missing")),
         Command::Txn(Txn::new().otherwise(Txn::new().touch("a"))),
     ];
-    assert!(newer.iter().all(Store::needs_version_2));
     let answers = Vec::from_iter(newer.iter().map(|command| store.apply(command.clone())));
     let present = (newer, answers, store);
     let stored = std::fs::read("tests/vectors/version_2").unwrap();

@@ -128,17 +128,13 @@ fn the_stored_forms_never_change() {
         \x82\xa5first\x82\xa4when\x91\x83\xa3key\xc4\x01a\
         \xa4with\x81\xa7InRange\x82\xa3end\xc4\x01z\xa4with\x81\xa7Version\x00\
         \xa7accepts\x93\xc2\xc3\xc2\xa4then\x90\xa9otherwise\x90\xa9otherwise\x90";
-    let txn = Txn::new().nest(is_empty.clone());
+    let txn = Txn::new().nest(is_empty);
     assert_eq!(encode_value(&txn).unwrap(), stored);
     assert_eq!(decode_value::<Txn>(stored).unwrap(), txn);
 
     let done = Done::Nested { succeeded: true, results: vec![Done::Put] };
     let stored: &[u8] = b"\x81\xa6Nested\x82\xa9succeeded\xc3\xa7results\x91\xa3Put";
     assert_eq!(encode_value(&done).unwrap(), stored);
-
-    for txn in [is_empty, Txn::new().nest(Txn::new())] {
-        assert!(Store::needs_version_2(&Command::Txn(txn)));
-    }
 }
 
 fn apply(store: &mut Store, txn: Txn) -> Result<Applied, Refused> {

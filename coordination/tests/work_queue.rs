@@ -200,6 +200,27 @@ fn dead_letters_are_read_requeued_and_purged() {
 }
 
 #[test]
+fn an_old_worker_does_not_take_some_zero_for_an_absent_field() {
+    #[derive(Debug, Deserialize, Serialize)]
+    struct Old {
+        amount: u64,
+    }
+    #[derive(Deserialize, Serialize)]
+    struct New {
+        amount: u64,
+        limit: Option<u64>,
+    }
+    cluster().call(0, async |queue| {
+        for limit in [Some(0), None] {
+            queue.named("default").send(New { amount: 500, limit }).await.unwrap();
+        }
+        let worker = queue.named::<Old>("default");
+        assert!(matches!(worker.receive().await, Err(QueueError::Unreadable { .. })));
+        assert_eq!(worker.receive().await.unwrap().job.amount, 500);
+    });
+}
+
+#[test]
 fn a_job_of_another_type_is_reported_and_kept_and_blocks_no_other() {
     #[derive(Debug, Deserialize, Serialize)]
     enum Known {

@@ -152,8 +152,8 @@ impl Wire for bool {
     }
 }
 
-// This must stay the only integer type. Released programs pass bare literals, which the compiler
-// takes for `u64` only while it has no other choice.
+// This must stay the only integer type. With a second one, a bare literal in a user's program
+// would no longer be a `u64`, and its stored bytes would change without an error.
 impl Wire for u64 {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u64_le(*self);

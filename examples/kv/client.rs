@@ -11,9 +11,8 @@ use quorate_transport::{Tokio, rpc};
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
-use super::server::{Status, rpc_config};
+use super::server::{STATUS_REQUEST, Status, rpc_config};
 use super::state::{Command, Get, Operation, Outcome, Pairs};
-use super::wire;
 
 /// A client of the cluster. Its clones share their connections, and their changes share entries.
 #[derive(Clone)]
@@ -135,7 +134,7 @@ impl Link {
 
     /// Returns the status of the node, or `None` if it does not answer.
     pub(super) async fn status(&self) -> Option<Status> {
-        let response = self.rpc.call(wire::STATUS_REQUEST, STATUS_WITHIN).await.ok()?;
+        let response = self.rpc.call(STATUS_REQUEST, STATUS_WITHIN).await.ok()?;
         serde_json::from_slice(&response.body).ok()
     }
 }

@@ -5,7 +5,6 @@
 //! | `state` | the replicated state |
 //! | `migrate` | the entries and snapshots of the first version |
 //! | `node`, `server` | one node, and its connections to clients |
-//! | `wire` | the requests of older clients, and the answers to them |
 //! | `client` | the client |
 //! | `load` | many clients that record a history |
 //! | `demo`, `cluster`, `report` | the demo, its processes, and its report |
@@ -14,9 +13,6 @@
 //! Data folders of the first version, commit 2aad4e2, keep all their values. Stop all clients and
 //! nodes of that version before the first node of this one starts. The nodes would not talk to each
 //! other, and a change that a client repeats after the upgrade could be applied twice.
-//!
-//! Nodes also answer the clients of 6f20824. The clients of today need nodes of today, so upgrade
-//! the nodes first. A `kv` from before `rpc` reaches only nodes of its own version.
 
 mod arguments;
 mod cli;
@@ -30,7 +26,6 @@ mod print;
 mod report;
 mod server;
 mod state;
-mod wire;
 
 pub use cli::main;
 pub use print::{print_bytes, print_line};

@@ -14,10 +14,10 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf as _, Bytes};
+use quorate::quorate_core::take_bytes;
 use serde::{Deserialize, Serialize};
 
 use super::state::{Operation, Outcome, Pairs, Values};
-use super::wire::{Request, take_field, take_number};
 
 /// The clients of the first version.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -46,12 +46,20 @@ pub(super) struct Stored {
     pub(super) operation: Operation,
 }
 
-/// Reads an entry, which has the form of a request.
+/// Reads an entry.
 pub(super) fn command(bytes: &[u8]) -> Option<Stored> {
-    match Request::decode(Bytes::copy_from_slice(bytes))? {
-        Request::Change { client, number, operation } => Some(Stored { client, number, operation }),
-        _ => None,
-    }
+    let input = &mut Bytes::copy_from_slice(bytes);
+    let kind = input.try_get_u8().ok()?;
+    let client = take_number(input)?;
+    let number = take_number(input)?;
+    let key = take_field(input)?;
+    let operation = match kind {
+        1 => Operation::Put { key, value: take_field(input)? },
+        2 => Operation::Delete { key },
+        3 => Operation::Cas { key, old: take_field(input)?, new: take_field(input)? },
+        _ => return None,
+    };
+    input.is_empty().then_some(Stored { client, number, operation })
 }
 
 /// Reads a snapshot.
@@ -114,6 +122,15 @@ impl Clients {
     }
 }
 
+fn take_number(input: &mut Bytes) -> Option<u64> {
+    input.try_get_u64_le().ok()
+}
+
+fn take_field(input: &mut Bytes) -> Option<Bytes> {
+    let needed = input.try_get_u32_le().ok()? as usize;
+    take_bytes(input, needed).ok()
+}
+
 /// The number of clients that the first version remembered.
 const CLIENTS_MAX: usize = 100_000;
 
@@ -127,6 +144,25 @@ mod tests {
     fn put(client: u64, number: u64, value: &'static str) -> Command {
         let operation = Operation::Put { key: "k".into(), value: value.into() };
         Command::Old(Stored { client, number, operation })
+    }
+
+    #[test]
+    fn each_kind_of_entry_is_read() {
+        let key = || Bytes::from("k");
+        let head = [&7_u64.to_le_bytes()[..], &8_u64.to_le_bytes(), b"\x01\0\0\0k"].concat();
+        let cases: [(u8, &[u8], Operation); 3] = [
+            (1, b"\x01\0\0\0v", Operation::Put { key: key(), value: "v".into() }),
+            (2, b"", Operation::Delete { key: key() }),
+            (
+                3,
+                b"\x01\0\0\0a\x01\0\0\0b",
+                Operation::Cas { key: key(), old: "a".into(), new: "b".into() },
+            ),
+        ];
+        for (kind, values, operation) in cases {
+            let entry = [&[kind], &head[..], values].concat();
+            assert_eq!(command(&entry), Some(Stored { client: 7, number: 8, operation }));
+        }
     }
 
     #[test]

@@ -1,26 +1,22 @@
 //! Answers the requests of clients at one node.
 //!
-//! A new program would only set `Config::client_address`. `kv` runs its own server, because the
-//! clients of 6f20824 call the same port.
+//! Most programs only set `Config::client_address`. `kv` runs its own server, to add a request of
+//! its own to those of `Node::answer`: the status, with the number of keys.
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quorate::quorate_consensus::raft::ChangeError;
-use quorate::quorate_core::Certainty as _;
-use quorate::{Node, NodeId, ReadError, RequestKey, WriteError};
+use bytes::Bytes;
+use quorate::{Node, NodeId, ReadError};
 use quorate_transport::{Tokio, rpc};
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
-use super::node::ANSWER_WITHIN;
-use super::state::{Command, Pairs};
-use super::wire::{Request, Response};
+use super::state::Pairs;
 
 /// The service of a node. It runs until the process ends.
 #[derive(Default)]
@@ -28,7 +24,6 @@ pub(super) struct Server {
     /// Requests wait until the node has started.
     pub(super) node: SetOnce<Node<Pairs>>,
     rpc: OnceLock<rpc::Server>,
-    bad_requests: AtomicU64,
 }
 
 /// The status of a node, which `kv status` prints.
@@ -63,7 +58,7 @@ pub(super) struct Status {
     problems: Problems,
 }
 
-/// The part of the status that a healthy node leaves out, and older nodes do not have.
+/// The part of the status that a healthy node leaves out.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 struct Problems {
@@ -132,59 +127,17 @@ impl Server {
     }
 
     async fn answer(self: Arc<Self>, request: rpc::Request) -> rpc::Response {
-        if let Some(128..) = request.body.first() {
-            return self.node.wait().await.answer(request).await;
-        }
-        let Some(request) = Request::decode(request.body) else {
-            self.bad_requests.fetch_add(1, Ordering::Relaxed);
-            return Response::Refused("invalid request".into()).into();
-        };
-        self.perform(request).await.unwrap_or_else(|refusal| refusal).into()
-    }
-
-    async fn perform(&self, request: Request) -> Result<Response, Response> {
         let node = self.node.wait().await;
-        Ok(match request {
-            Request::Change { client, number, operation } => {
-                let key = RequestKey { client: client.into(), number };
-                node.write_once(key, Command::Change(operation)).await?.into()
-            }
-            Request::Get { key } => {
-                Response::Value(node.read(move |state| state.values.get(&key).cloned()).await?)
-            }
-            Request::Status => self.status(node).await?,
-            Request::Join { node: new, address } => {
-                let new = NodeId(new);
-                let known = node.status().await?.addresses;
-                let address = match known.get(&new) {
-                    Some(known) if address.is_empty() => known.clone(),
-                    None if address.is_empty() => {
-                        let why = format!("no address: use `kv add {} HOST:PORT`", new.0);
-                        return Err(Response::Refused(why));
-                    }
-                    _ => address,
-                };
-                within(node, node.add(new, address)).await??;
-                Response::Done
-            }
-            Request::Leave { node: old, is_forced } => {
-                // This node may not know all members yet.
-                node.read(|_| ()).await?;
-                let removed = if is_forced {
-                    within(node, node.force_remove(NodeId(old))).await?
-                } else {
-                    within(node, node.remove(NodeId(old))).await?
-                };
-                match removed {
-                    // The client has repeated its request.
-                    Ok(()) | Err(WriteError::Members(ChangeError::Unknown(_))) => Response::Done,
-                    Err(error) => return Err(error.into()),
-                }
-            }
-        })
+        if request.body != STATUS_REQUEST {
+            return node.answer(request).await;
+        }
+        // A node that has stopped has no status, and answers `null`.
+        let status = self.status(node).await.ok();
+        let json = serde_json::to_vec(&status).expect("a status has only plain fields");
+        rpc::Response { status: 0, body: json.into() }
     }
 
-    async fn status(&self, node: &Node<Pairs>) -> Result<Response, Response> {
+    async fn status(&self, node: &Node<Pairs>) -> Result<Status, ReadError> {
         let found = node.status().await?;
         let counts = |state: &Pairs| (state.delivered, state.values.len());
         // A node that waits for others has no state yet.
@@ -192,7 +145,7 @@ impl Server {
         let (delivered, keys) = counted.ok().and_then(Result::ok).unwrap_or_default();
         let problems = Problems::of(&found);
         let raft = found.raft;
-        let status = Status {
+        Ok(Status {
             id: raft.id.0,
             role: raft.role.to_string(),
             term: raft.term.0,
@@ -213,48 +166,11 @@ impl Server {
                 .get()
                 .map_or(0, |rpc| rpc.stats().bad_frames + rpc.stats().refused)
                 + found.bad_frames,
-            bad_requests: self.bad_requests.load(Ordering::Relaxed) + found.refused_calls,
+            bad_requests: found.refused_calls,
             frames_dropped: found.dropped_frames,
             identity: found.identity.map(|identity| identity.to_string()),
             problems,
-        };
-        let json = serde_json::to_string(&status);
-        json.map(Response::Status).map_err(|error| Response::Refused(error.to_string()))
-    }
-}
-
-/// Waits for a change of members, which has no timeout once it is written.
-async fn within<T>(node: &Node<Pairs>, change: impl Future<Output = T>) -> Result<T, Response> {
-    if let Ok(result) = timeout(ANSWER_WITHIN, change).await {
-        return Ok(result);
-    }
-    let problems = node.status().await.map(|status| Problems::of(&status).peer_problems);
-    let why = match problems {
-        Ok(problems) if !problems.is_empty() => problems.join("; "),
-        _ => "is the new node running?".to_owned(),
-    };
-    Err(Response::Unknown(format!("the members are not changed yet: {why}")))
-}
-
-impl From<WriteError> for Response {
-    fn from(error: WriteError) -> Self {
-        let why = error.to_string();
-        match error {
-            WriteError::NoMajority { .. } => Self::Refused(format!("{why} with --force")),
-            WriteError::TooLarge { .. }
-            | WriteError::Unreadable
-            | WriteError::NotUpgraded { .. }
-            | WriteError::Address { .. }
-            | WriteError::Members(_) => Self::Refused(why),
-            error if error.is_definite() => Self::Busy(why),
-            _ => Self::Unknown(why),
-        }
-    }
-}
-
-impl From<ReadError> for Response {
-    fn from(error: ReadError) -> Self {
-        Self::Busy(error.to_string())
+        })
     }
 }
 
@@ -270,6 +186,9 @@ pub(super) fn rpc_config() -> rpc::Config {
     config.max_backoff = Duration::from_millis(100);
     config
 }
+
+/// The calls of `quorate::Client` begin with a byte from 128 on.
+pub(super) const STATUS_REQUEST: Bytes = Bytes::from_static(&[5]);
 
 /// The timeout for the state of this node, in which a change may take long.
 const COUNTED_WITHIN: Duration = Duration::from_millis(500);

@@ -141,7 +141,7 @@ mod tests {
         quorate::assert_deterministic::<Pairs>([old.clone(), old].into_iter().chain(changes));
     }
 
-    /// Nodes and clients of 0.1.0 have these names.
+    /// Stored commands and states have these names.
     #[test]
     fn commands_outcomes_states_and_the_query_keep_their_bytes() {
         #[track_caller]

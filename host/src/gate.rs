@@ -11,8 +11,7 @@
 //!
 //! Integers are little-endian. The transport truncates long credentials, so the fields after the
 //! count may be missing. `binary` is the hash of the executable, and is sent only by nodes that
-//! take part in compatibility checks. Release 0.1.1 sends neither of the last two fields, and later
-//! versions may append more.
+//! take part in compatibility checks. Later versions may append more.
 //!
 //! A node sends its credentials before it knows who has dialed, so it cannot address a rejection to
 //! the dialer. Instead it lists its most recent rejections, and a rejected node finds itself in
@@ -68,7 +67,7 @@ pub(crate) struct Peers {
     pub(crate) may_supersede: bool,
     /// The hash of this binary, if the node takes part in compatibility checks.
     pub(crate) own_binary: Option<u64>,
-    /// The hash of each peer's binary, from its last hello. `None` for release 0.1.1.
+    /// The hash of each peer's binary, from its last hello. `None` if the hello had none.
     pub(crate) binaries: BTreeMap<NodeId, Option<u64>>,
     /// The peers whose compatibility check timed out, and that have not answered or reconnected
     /// since.

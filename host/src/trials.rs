@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! if the peer                                then the write
-//! runs the same binary, or release 0.1.1     needs no check
+//! runs the same binary                       needs no check
 //! is still being dialed for the first time   waits, until 1 s after the node's first write
 //! is disconnected                            proceeds, so that the cluster stays available
 //! runs a different binary                    waits for the verdict
@@ -110,12 +110,6 @@ impl Trials {
         let covered = peers.reasons.keys().filter(is_covered).count() + 1;
         let members = peers.reasons.len() + 1;
         2 * covered > members
-    }
-
-    /// Returns whether a peer has run release 0.1.1 at its last connection.
-    pub fn has_old_peer(&self) -> bool {
-        let peers = self.gate.peers.lock();
-        peers.reasons.keys().any(|peer| peers.binaries.get(peer) == Some(&None))
     }
 
     /// Fails if a connected peer cannot read `write`. If `only` is set, only that peer is asked.
@@ -268,7 +262,8 @@ impl Transport for CoreFrames<'_> {
     }
 }
 
-const IGNORED_FIELD: &str = "it would ignore a field whose value looks empty, such as `Some(0)`";
+const IGNORED_FIELD: &str =
+    "it would ignore a field whose value looks empty, and is not the default";
 
 /// A peer that is down without refusing connections delays the first writes by this time.
 const FIRST_DIAL_WITHIN: Duration = Duration::from_secs(1);

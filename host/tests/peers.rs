@@ -56,7 +56,7 @@ async fn the_hello_keeps_its_number() {
     let mut frame = [0; 64];
     ends(connection.read_exact(&mut frame)).await.unwrap();
     let hello = frame.windows(24).find(|bytes| bytes.starts_with(b"QRT1"));
-    assert_eq!(hello.unwrap(), b"QRT1\x01\x01\0\0\x01\0\0\0\0\0\0\0quorhst1");
+    assert_eq!(hello.unwrap(), b"QRT1\x02\x02\0\0\x01\0\0\0\0\0\0\0quorhst1");
 }
 
 async fn start_pinned(site: &Site, id: u64, accepts: bool) -> Result<Node, StartError> {

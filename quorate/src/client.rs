@@ -20,7 +20,7 @@ use quorate_transport::TraceContext;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec::{self, Prefixes};
+use crate::codec;
 use crate::config::{COMMAND_BYTES_MAX, ConfigError};
 use crate::protocol::calls::{Answer, Mode, Operation};
 use crate::state::machine::Machine;
@@ -150,7 +150,7 @@ impl<S: Machine> Client<S> {
     pub async fn write(&self, mut command: S::Command) -> Result<S::Answer, ClientError> {
         S::fill_ids(&mut command, || ambient_runtime().random());
         let send = |command| self.writer.write(command, self.trace.as_ref());
-        decode_answer(&settle_echoes::<S::Command, _, _>(encode_with_somes(&command)?, send).await?)
+        decode_answer(&settle_echoes::<S::Command, _, _>(encode_request(&command)?, send).await?)
     }
 
     /// Runs `query` on a state that contains every write that was acknowledged before this call.
@@ -159,7 +159,7 @@ impl<S: Machine> Client<S> {
     ///
     /// [`ClientError`], at the latest after [`ClientConfig::timeout`].
     pub async fn read<Q: Query<S>>(&self, query: Q) -> Result<Q::Answer, ClientError> {
-        let query = encode_with_somes(&query)?;
+        let query = encode_request(&query)?;
         let Answer::Value { index, value } = self.ask::<Q>(query, Mode::Linearizable).await? else {
             return Err(unexpected_answer());
         };
@@ -177,7 +177,7 @@ impl<S: Machine> Client<S> {
         max_age: Duration,
         query: Q,
     ) -> Result<Q::Answer, ClientError> {
-        match self.ask::<Q>(encode_with_somes(&query)?, Mode::Stale { max_age }).await? {
+        match self.ask::<Q>(encode_request(&query)?, Mode::Stale { max_age }).await? {
             Answer::Value { value, .. } => decode_answer(&value),
             _ => Err(unexpected_answer()),
         }
@@ -195,7 +195,7 @@ impl<S: Machine> Client<S> {
     pub async fn wait_for<Q: Query<S>>(&self, query: Q) -> Result<Q::Answer, ClientError> {
         // The node must reply within the limit of an attempt, also after a wait for a leader.
         let within = self.links.first_limit() / 2;
-        let query = encode_with_somes(&query)?;
+        let query = encode_request(&query)?;
         loop {
             match self.ask::<Q>(query.clone(), Mode::WhenReady { within }).await? {
                 Answer::Value { value, .. } => return decode_answer(&value),
@@ -259,23 +259,7 @@ pub async fn read_bytes<S>(
 /// Encodes a command or a query, and checks that it round-trips.
 #[doc(hidden)]
 pub fn encode_request<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, ClientError> {
-    encode_within_limit(value, Prefixes::Allowed)
-}
-
-/// Also keeps values such as `Some(None)`, unless that makes the request too large.
-#[doc(hidden)]
-pub fn encode_with_somes<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, ClientError> {
-    match encode_within_limit(value, Prefixes::WithSomes) {
-        Err(ClientError::TooLarge { .. }) => encode_request(value),
-        result => result,
-    }
-}
-
-fn encode_within_limit<T: Serialize + DeserializeOwned>(
-    value: &T,
-    prefixes: Prefixes,
-) -> Result<Bytes, ClientError> {
-    let encoded = codec::encode_command(value, prefixes)
+    let encoded = codec::encode(value)
         .map_err(|error| ClientError::Unreadable { reason: error.to_string() })?;
     if encoded.len() > COMMAND_BYTES_MAX {
         return Err(ClientError::TooLarge { bytes: encoded.len(), max: COMMAND_BYTES_MAX });

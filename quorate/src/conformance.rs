@@ -48,22 +48,22 @@ fn entries_keep_their_bytes() {
 #[test]
 fn the_headers_of_snapshots_keep_their_bytes() {
     let members = BTreeMap::from([(NodeId(2), Member::new(NodeId(2), true, "a".into()))]);
-    let first = Header {
-        members: members.clone(),
-        is_version_2: false,
-        ..Label::of(Identity::computed(9)).into_header()
-    };
+    let first =
+        Header { members: members.clone(), ..Label::of(Identity::computed(9)).into_header() };
     let label = Label { identity: recovered(), addresses: [(NodeId(4), "b".into())].into() };
-    let second = Header { label, members, max_clients: 300, is_version_2: true };
+    let second = Header { label, members, max_clients: 300 };
     let cases = [
         (first, "01 9 01 2 01 0161"),
         (second, &format!("02 {RECOVERED} ac02 01 4 0162 01 2 01 0161")),
     ];
     for (header, rest) in cases {
         let stored = Bytes::from([&b"quorate"[..], &from_hex(rest)].concat());
-        let mut out = BytesMut::new();
-        header.encode(&mut out);
-        assert_eq!(out, stored);
+        // Version 1 is only read.
+        if header.label.identity.is_random() {
+            let mut out = BytesMut::new();
+            header.encode(&mut out);
+            assert_eq!(out, stored);
+        }
         assert_eq!(Header::decode(&mut stored.clone()), Ok(Some(header)));
     }
 }

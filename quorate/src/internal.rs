@@ -16,9 +16,7 @@ use crate::{ClientError, Config, Machine, PeerProblem, Reason, StartError};
 
 pub use crate::admin::backup::{StagedBackup, restore_after};
 pub use crate::admin::status::blank_status;
-pub use crate::client::{
-    decode_answer, encode_request, encode_with_somes, read_bytes, settle_echoes, write_bytes,
-};
+pub use crate::client::{decode_answer, encode_request, read_bytes, settle_echoes, write_bytes};
 pub use crate::node::part::attach;
 pub use crate::node::remote::admit_command;
 pub use crate::node::start::fitted_log_config;

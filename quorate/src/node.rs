@@ -147,10 +147,10 @@ pub(crate) use any::{AnyNode, Ending, Owner, Parts};
 ///     Ok(())
 /// }
 /// ```
-pub struct Node<S: Machine, V = <S as Machine>::State> {
+pub struct Node<S: Machine> {
     owner: Owner,
     /// Invariant in `S`, because the state has exactly this type.
-    types: PhantomData<fn(S) -> (S, V)>,
+    types: PhantomData<fn(S) -> S>,
 }
 
 /// Identifies a request of a client that retries its requests: see [`Node::write_once`].
@@ -276,9 +276,7 @@ impl<S: Machine> Node<S> {
     pub async fn stopped(&self) -> Result<(), StopError> {
         self.any().ending().await
     }
-}
 
-impl<S: Machine, V> Node<S, V> {
     /// Gives a node its types. It must run on the machine `S`.
     pub(crate) const fn around(owner: Owner) -> Self {
         Self { owner, types: PhantomData }
@@ -289,7 +287,7 @@ impl<S: Machine, V> Node<S, V> {
     }
 }
 
-impl<S: Machine, V> Clone for Node<S, V> {
+impl<S: Machine> Clone for Node<S> {
     fn clone(&self) -> Self {
         Self::around(self.owner.clone())
     }

@@ -10,7 +10,7 @@ use std::marker::PhantomData;
 use std::num::NonZeroU32;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
@@ -200,8 +200,7 @@ impl<S: Machine> Application<S> {
     }
 
     fn encode(&self, command: &S::Command) -> Bytes {
-        let is_upgraded = self.progress.is_upgraded.load(Ordering::Relaxed);
-        codec::encode_for_members(command, is_upgraded).expect("the command can be encoded")
+        codec::encode(command).expect("the command can be encoded")
     }
 
     fn call<T>(

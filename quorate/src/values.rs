@@ -5,19 +5,14 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec::{self, Prefixes};
+use crate::codec;
 use crate::state::machine::StateMachine;
 use crate::state::machine::erased::downcast;
 use crate::state::replicated::Replicated;
 
 /// Encodes `value` as a command is encoded, and checks that it round-trips.
-pub fn encode_command<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, String> {
-    codec::encode_command(value, Prefixes::WithSomes).map_err(|error| error.to_string())
-}
-
-/// Like [`encode_command`], for readers that may run release 0.1.1. `Some(None)` becomes `None`.
 pub fn encode_value<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, String> {
-    codec::encode_command(value, Prefixes::Allowed).map_err(|error| error.to_string())
+    codec::encode(value).map_err(|error| error.to_string())
 }
 
 /// Decodes bytes from any source. Fails at an unknown field that is not empty.

@@ -189,21 +189,6 @@ fn the_file_of_directory_numbers_has_the_same_bytes_as_before() {
     assert_eq!(numbers.to_file(), file);
 }
 
-/// Nodes of the first release must read the entries and the snapshots of such a cluster.
-#[test]
-fn a_cluster_with_a_computed_identity_keeps_writing_version_1() {
-    let released = read("records_1");
-    let (founding, later) = released.split_at(2);
-    let data = |records: &[Record]| -> Vec<Record> {
-        let has_data =
-            |it: &&Record| matches!(it, Record::Entries(_) | Record::SnapshotChunk { .. });
-        records.iter().filter(has_data).cloned().collect()
-    };
-    let (written, expected) = (data(&written_after(founding)), data(later));
-    // A first snapshot of version 1 lacks the identity if it comes before the entry with it.
-    assert_eq!(hex(&written[2..]), hex(&expected[2..]));
-}
-
 #[tokio::test]
 async fn records_of_version_1_are_read() {
     are_read(read("records_1")).await;

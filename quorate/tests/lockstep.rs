@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate::quorate_consensus::raft::Record;
-use quorate::quorate_core::{Instant, Output, Protocol as _, Wire};
+use quorate::quorate_core::{Instant, Output, Protocol as _};
 use quorate::simulated::{Application, Delivery, DirectoryNumbers, Event, Options, Relay, start};
 use quorate::{Config, NodeId, StateMachine, StopError};
 
@@ -31,8 +31,6 @@ pub(crate) struct Cluster<S: StateMachine = Empty> {
     pub(crate) program: Option<u64>,
     /// While this is set, deliveries wait in `backlog`.
     pub(crate) is_state_slow: bool,
-    /// A node that answers probes as release 0.1.1 does.
-    pub(crate) in_version_2: Option<NodeId>,
     backlog: BTreeMap<NodeId, Vec<Delivery>>,
     starts: u64,
 }
@@ -142,10 +140,7 @@ impl<S: StateMachine> Cluster<S> {
             relay.handle_timeout(self.now);
             while let Some(output) = relay.poll_output() {
                 match output {
-                    Output::Send { to, mut message } => {
-                        if self.in_version_2 == Some(id) {
-                            message = in_version_2(&message);
-                        }
+                    Output::Send { to, message } => {
                         if let Some((receiver, _)) = self.nodes.get_mut(&to) {
                             receiver.handle_message(self.now, id, message);
                         }
@@ -190,14 +185,4 @@ impl<S: StateMachine> Cluster<S> {
     pub(crate) fn leader(&self, id: u64) -> Option<NodeId> {
         self.relay(id).raft()?.status().leader
     }
-}
-
-/// Changes the kind of a probe reply, which follows the identity of the cluster.
-fn in_version_2<M: Wire>(message: &M) -> M {
-    let mut bytes = bytes::BytesMut::new();
-    message.encode(&mut bytes);
-    if bytes[8] == 137 {
-        bytes[8] = 131;
-    }
-    M::decode(&mut bytes.freeze()).expect("the older body is the beginning of the newer one")
 }

@@ -1,33 +1,10 @@
-//! Released programs keep building: what the compiler infers, and which futures are `Sync`.
+//! The futures of a node that servers need to be `Sync`.
 
 use std::time::Duration;
 
-use quorate::{Config, Data, Machine, Node, NodeId, ReadError, RequestKey, StateMachine};
+use quorate::{NodeId, RequestKey};
 
 use crate::site::{Site, Words, start};
-
-/// Nothing but the closure of each read tells the compiler the type of the node.
-#[tokio::test]
-async fn the_closure_of_a_read_determines_the_state() {
-    async fn start_any<S: StateMachine>(config: Config) -> Node<S> {
-        Node::start(config).await.expect("the port is free")
-    }
-
-    let site = Site::new();
-    let node = start_any(site.config_among(1, &[1])).await;
-    assert_eq!(node.read(|words: &Words| words.0.len()).await, Ok(0));
-    assert_eq!(read_any(&node).await, Ok(()));
-    node.stop().await;
-}
-
-async fn read_any<S: Machine<State = V>, V: 'static>(node: &Node<S, V>) -> Result<(), ReadError> {
-    node.read(|_: &V| ()).await
-}
-
-#[expect(dead_code, reason = "it only has to compile")]
-async fn read_on_disk<S: Machine<State = Data>>(node: &Node<S>) -> Result<(), ReadError> {
-    node.read(|_: &Data| ()).await
-}
 
 /// Some servers accept only bodies and streams that are `Sync`.
 #[tokio::test]

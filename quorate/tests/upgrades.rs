@@ -38,7 +38,7 @@ async fn a_new_field_is_refused_only_while_it_is_used_and_old_nodes_run() {
     assert_eq!(add(None).await, Ok(1));
     assert_eq!(second.write(Add { number: 1 }).await, Ok(2));
     assert_refuses(add(Some("new")).await, "note");
-    assert_refuses(add(Some("")).await, "looks empty");
+    assert_refuses(add(Some("")).await, "note");
     assert_eq!(until_voter(&first).await.other_programs, [NodeId(2), NodeId(3)]);
 
     second.stop().await;
@@ -54,6 +54,19 @@ async fn a_new_field_is_refused_only_while_it_is_used_and_old_nodes_run() {
     until(&first, |status| status.other_programs.is_empty()).await;
     assert_eq!(add(Some("new")).await, Ok(4));
     assert_eq!(third.read(|sum| sum.0).await, Ok(4));
+}
+
+#[test]
+fn a_rollback_stops_at_a_new_field_that_only_looks_empty() {
+    for (note, is_used) in [(None, false), (Some(String::new()), true)] {
+        let mut new = Cluster::<Noted>::of(&[1]);
+        new.write(1, &AddWithNote { number: 500, note });
+
+        let mut old = new.restart_as::<Plain>();
+        old.run();
+        let has_stopped = matches!(old.ended(1), Some(Err(StopError::Unreadable { .. })));
+        assert_eq!((has_stopped, old.state(1).0), (is_used, if is_used { 0 } else { 500 }));
+    }
 }
 
 #[derive(Deserialize, Serialize)]
@@ -263,6 +276,41 @@ async fn nodes_without_a_majority_of_equal_states_report_the_difference_and_cont
         until_problem(&first, peer, |it| matches!(it, Reason::OtherState { .. })).await;
     }
     assert_eq!(first.read(|sum| sum.0).await, Ok(1));
+}
+
+/// A state that copies a hash set into a list if it is told to. The order is then random.
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[expect(clippy::disallowed_types, reason = "users have them")]
+struct Guests {
+    set: std::collections::HashSet<u64>,
+    list: Vec<u64>,
+}
+
+impl StateMachine for Guests {
+    type Command = bool;
+    type Answer = ();
+
+    fn apply(&mut self, copies: bool) {
+        self.set.extend(0..50);
+        if copies {
+            self.list.extend(&self.set);
+        }
+    }
+}
+
+#[test]
+fn lists_in_different_orders_are_a_difference_and_hash_sets_are_none() {
+    let mut cluster = Cluster::<Guests>::of(&[1, 2, 3]);
+    for (copies, different_peers) in [(false, 0), (true, 2)] {
+        cluster.write(1, &copies);
+        // A start asks for a comparison of the states.
+        cluster.restart_with(3, Options::default());
+        cluster.run();
+
+        let problems = cluster.relay(1).status().peer_problems;
+        let different = problems.iter().filter(|it| matches!(it.reason, Reason::OtherState { .. }));
+        assert_eq!(different.count(), different_peers, "{problems:?}");
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use quorate::simulated::Options;
-use quorate::{Node, NodeId, Query, RequestKey, StateMachine, WriteError};
+use quorate::{ClientError, Node, NodeId, Query, RequestKey, StateMachine, WriteError};
 use serde::{Deserialize, Serialize};
 
 use crate::lockstep::Cluster;
@@ -194,37 +194,47 @@ async fn nodes_and_clients_keep_a_some_around_nil() {
 }
 
 #[test]
-fn a_some_around_nil_is_written_only_once_all_members_read_it() {
-    let mut cluster = Cluster::<Flags>::of(&[1, 2, 3]);
-    for old in [Some(NodeId(3)), None] {
-        cluster.in_version_2 = old;
-        cluster.run();
-        cluster.write(1, &Some(()));
-        cluster.run();
-    }
-    for id in 1..=3 {
-        assert_eq!(cluster.state(id).0, [None, Some(())]);
-    }
-}
-
-#[test]
-fn a_silent_voter_of_an_unknown_version_counts_as_old() {
+fn a_new_member_keeps_a_some_around_nil_while_a_voter_is_down() {
     let mut cluster = Cluster::<Flags>::of(&[1, 2, 3]);
     cluster.nodes.remove(&NodeId(3));
+    cluster.start(4, &[]);
+    let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
+    drop(application.change(relay, cluster.now, NodeId(4), true));
+    cluster.run();
+
+    cluster.write(4, &Some(()));
     cluster.restart_with(1, Options::default());
     cluster.run();
     cluster.write(1, &Some(()));
-    assert_eq!(cluster.state(1).0, [None]);
+    for id in [1, 2, 4] {
+        assert_eq!(cluster.state(id).0, [Some(()); 2]);
+    }
+}
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+struct Patches;
+
+impl StateMachine for Patches {
+    type Command = Vec<Option<()>>;
+    type Answer = ();
+
+    fn apply(&mut self, _: Self::Command) {}
 }
 
 #[tokio::test]
-async fn a_directory_remembers_that_a_silent_voter_is_new() {
+async fn a_command_that_fits_only_without_its_somes_is_too_large() {
     let site = Site::new();
-    let [first, _second, third] = site.start_three::<Flags>().await;
-    third.stop().await;
-    first.stop().await;
-    let first = site.start::<Flags>(1).await;
-    assert_eq!(first.write(Some(())).await, Ok(Some(())));
+    let mut config = site.config_among(1, &[1]);
+    config.client_address = Some(site.client_address(1));
+    config.max_command_bytes = 2000;
+    let node = start::<Patches>(config).await;
+    let client = site.client::<Patches>(&[1]);
+    assert_eq!(node.write(vec![None; 1000]).await, Ok(()));
+
+    let refused = node.write(vec![Some(()); 1000]).await;
+    assert_eq!(refused, Err(WriteError::TooLarge { bytes: 5009, max: 2000 }));
+    let refused = client.write(vec![Some(()); 1000]).await;
+    assert_eq!(refused, Err(ClientError::TooLarge { bytes: 5009, max: 2000 }));
 }
 
 /// Writes enough for a snapshot.

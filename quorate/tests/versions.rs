@@ -1,16 +1,17 @@
-//! A cluster that the release 6f20824 has founded begins to use version 2 of the formats.
+//! A cluster that release 0.1.0 has founded, and nodes that still run release 0.1.
 
 use std::time::Duration;
 
-use quorate::simulated::{Application, Options, RemoteClient};
-use quorate::{ClientError, Node, NodeId, Reason, StateMachine, WriteError};
-use serde::{Deserialize, Serialize};
+use bytes::Bytes;
+use quorate::quorate_core::{Protocol as _, Wire};
+use quorate::simulated::{Options, RemoteClient};
+use quorate::{ClientError, NodeId, Reason};
 
-use crate::conformance::{read, store};
+use crate::conformance::read;
 use crate::lockstep::Cluster;
-use crate::site::{Site, Words, ends, start, stop_all};
+use crate::site::Words;
 
-/// Returns three nodes with a computed identity, to which older nodes could belong.
+/// Returns three nodes with a computed identity.
 fn upgraded_cluster() -> Cluster<Words> {
     let mut cluster = Cluster::default();
     cluster.disks.entry(NodeId(1)).or_default().records = read("records_1");
@@ -46,26 +47,44 @@ fn write_remote(cluster: &mut Cluster<Words>, client: u128) -> Result<usize, Cli
 }
 
 #[test]
-fn the_first_remote_write_needs_a_new_answer_of_every_member() {
+fn a_majority_takes_remote_writes_and_new_members() {
     let mut cluster = upgraded_cluster();
-    // Node 3 has answered before, and may have been downgraded since.
     cluster.nodes.remove(&NodeId(3));
     cluster.run();
-    let refused = write_remote(&mut cluster, 1);
-    assert!(
-        matches!(refused, Err(ClientError::NotUpgraded { node: NodeId(3), .. })),
-        "{refused:?}"
-    );
+    let count = write_remote(&mut cluster, 1).expect("a majority runs");
 
-    cluster.restart_with(3, Options::default());
-    cluster.run();
-    let count = write_remote(&mut cluster, 2).expect("all members answer");
-
-    // The log remembers the version.
-    cluster.nodes.remove(&NodeId(3));
+    cluster.start(4, &[]);
+    add(&mut cluster, 4);
     cluster.restart_with(1, Options::default());
     cluster.run();
-    assert_eq!(write_remote(&mut cluster, 3), Ok(count + 1));
+    assert_eq!(write_remote(&mut cluster, 2), Ok(count + 1));
+    assert_eq!(cluster.state(4), cluster.state(1));
+}
+
+#[test]
+fn a_node_of_release_0_1_is_ignored_and_named_with_the_upgrade_step() {
+    let mut cluster = upgraded_cluster();
+    cluster.nodes.remove(&NodeId(3));
+    let (relay, _) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
+    let identity = relay.status().identity.expect("it is a member").0.to_le_bytes();
+
+    // A probe, and the order of Raft to begin an election in term 9.
+    let bodies: [&[u8]; 2] = [b"\x81\x04\0\0\0\0\0\0\0", b"\x01\x01\x0b\0\0\x09\0\0\0\0\0\0\0"];
+    let term = relay.status().raft.term;
+    for body in bodies {
+        let mut frame = Bytes::from([&identity[..], body].concat());
+        relay.handle_message(
+            cluster.now,
+            NodeId(3),
+            Wire::decode(&mut frame).expect("it is known"),
+        );
+    }
+
+    let status = relay.status();
+    assert_eq!((status.raft.term, status.bad_frames), (term, 2));
+    let problem = status.peer_problems.iter().find(|it| it.reason == Reason::OldVersion);
+    let problem = problem.expect("the status names the node").to_string();
+    assert!(problem.contains("n3") && problem.contains("stop all nodes"), "{problem}");
 }
 
 /// Returns a cluster at the moment in which node 2 has become a member. Node 1 has run for longer
@@ -88,11 +107,6 @@ fn cluster_with_a_new_member() -> Cluster<Words> {
 }
 
 #[test]
-fn the_first_remote_write_waits_for_a_member_that_has_just_been_added() {
-    write_remote(&mut cluster_with_a_new_member(), 1).expect("all members answer");
-}
-
-#[test]
 fn a_new_member_is_silent_only_after_it_had_the_time_to_answer() {
     let mut cluster = cluster_with_a_new_member();
     assert_eq!(cluster.relay(1).status().peer_problems, []);
@@ -102,91 +116,4 @@ fn a_new_member_is_silent_only_after_it_had_the_time_to_answer() {
     let status = cluster.relay(1).status();
     let problems: Vec<_> = status.peer_problems.iter().map(|it| (it.node, &it.reason)).collect();
     assert_eq!(problems, [(NodeId(2), &Reason::Silent)]);
-}
-
-#[test]
-fn after_a_remote_write_a_node_is_added_only_once_it_has_answered() {
-    let mut cluster = upgraded_cluster();
-    write_remote(&mut cluster, 1).expect("all members answer");
-    add(&mut cluster, 4);
-    let status = cluster.relay(1).status();
-    assert!(!status.membership.contains(NodeId(4)));
-    let problems: Vec<_> = status.peer_problems.iter().map(|it| (it.node, &it.reason)).collect();
-    assert_eq!(problems, [(NodeId(4), &Reason::Silent)]);
-
-    cluster.start(4, &[]);
-    cluster.run();
-    assert!(cluster.relay(1).status().membership.voters.contains(&NodeId(4)));
-}
-
-#[test]
-fn an_addition_that_waits_for_an_answer_can_be_taken_back() {
-    let mut cluster = upgraded_cluster();
-    write_remote(&mut cluster, 1).expect("all members answer");
-    add(&mut cluster, 4);
-    let (relay, application) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
-    assert!(Application::<Words>::can_remove(relay, NodeId(4)));
-    let mut removed = application.change(relay, cluster.now, NodeId(4), false);
-    cluster.run();
-    assert_eq!(removed.try_recv(), Ok(Some(Ok(()))));
-
-    cluster.start(4, &[]);
-    cluster.run();
-    assert!(!cluster.relay(1).status().membership.contains(NodeId(4)));
-}
-
-/// `Words`, of which those in upper case are new commands.
-#[derive(Clone, Default, Deserialize, Serialize)]
-struct NewerWords(Vec<String>);
-
-impl StateMachine for NewerWords {
-    type Command = String;
-    type Answer = usize;
-
-    fn apply(&mut self, word: String) -> usize {
-        self.0.push(word);
-        self.0.len()
-    }
-
-    fn needs_version_2(word: &String) -> bool {
-        word.starts_with(char::is_uppercase)
-    }
-}
-
-/// Writes a new command. Repeats it while one of the `running` members is silent, as after a stall.
-async fn write_new(node: &Node<NewerWords>, running: &[u64]) -> Result<usize, WriteError> {
-    loop {
-        match node.write("TEA".to_owned()).await {
-            Err(WriteError::NotUpgraded { node: member, reason })
-                if running.contains(&member.0) && reason.contains("silent") =>
-            {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-            result => return result,
-        }
-    }
-}
-
-#[tokio::test]
-async fn the_first_new_command_needs_a_new_answer_of_every_member() {
-    let site = Site::new();
-    store(&site.config(1).data, read("records_1")).await;
-    let run = async |id| start::<NewerWords>(site.joiner(id, &[1, 2, 3])).await;
-    let nodes = [run(1).await, run(2).await, run(3).await];
-    for id in [2, 3] {
-        nodes[0].add(NodeId(id), site.address(id)).await.expect("it runs");
-    }
-    nodes[2].stop().await;
-    let refused = ends(write_new(&nodes[0], &[2])).await;
-    assert!(matches!(refused, Err(WriteError::NotUpgraded { node: NodeId(3), .. })), "{refused:?}");
-    let count = nodes[0].write("tea".to_owned()).await.expect("old commands still work");
-
-    let third = run(3).await;
-    assert_eq!(ends(write_new(&nodes[0], &[2, 3])).await, Ok(count + 1));
-
-    // The log tells the version to the other members.
-    nodes[1].read(|_| ()).await.expect("there is a leader");
-    third.stop().await;
-    assert_eq!(nodes[1].write("TEA".to_owned()).await, Ok(count + 2));
-    stop_all(&nodes).await;
 }

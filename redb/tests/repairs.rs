@@ -151,9 +151,7 @@ async fn states_in_memory_and_on_disk_never_mix() {
 
     let memory = Site::new();
     found_alone(&memory.config(3)).unwrap();
-    // Only the read names the state, which is enough in 0.1.0.
-    let node = Node::start(memory.config(3)).await.unwrap();
-    node.read(|_: &InMemory| ()).await.unwrap();
+    let node = Node::<InMemory>::start(memory.config(3)).await.unwrap();
     node.backup().await.unwrap().save(memory.path("backup")).await.unwrap();
     quorate::restore(&memory.config(1), fs::File::open(memory.path("backup")).unwrap()).unwrap();
     assert!(refusal(&memory).await.ends_with("with `Node::start`"));

@@ -30,8 +30,6 @@ pub(crate) use placement::{Move, first_places};
 pub(crate) struct Catalog {
     /// The next number for a directory, a replica or the child of a split.
     pub(crate) next_number: u32,
-    /// Whether logs and stores may have version 2 of the formats, which release 0.1.1 cannot read.
-    pub(crate) has_version_2: bool,
     pub(crate) members: OrdMap<u32, Member>,
     /// By their first keys.
     pub(crate) ranges: OrdMap<Bytes, Listing>,
@@ -91,9 +89,17 @@ pub(crate) enum Operation {
 /// One stored value of the catalog.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Row {
-    Counter { next_number: u32 },
-    Member { node: u32, member: Member },
-    Range { listing: Listing },
+    Counter {
+        next_number: u32,
+    },
+    Member {
+        node: u32,
+        member: Member,
+    },
+    Range {
+        listing: Listing,
+    },
+    /// Has no effect. Only catalogs of release 0.1 have this row.
     Version2,
 }
 
@@ -130,7 +136,7 @@ impl Catalog {
     pub(crate) fn put(&mut self, row: Row) {
         match row {
             Row::Counter { next_number } => self.next_number = next_number,
-            Row::Version2 => self.has_version_2 = true,
+            Row::Version2 => {}
             Row::Member { node, member } => {
                 self.members.insert(node, member);
             }

@@ -37,7 +37,7 @@ pub(crate) struct Write {
 /// A write to the range of its key. The answer is the key at which to continue, if there is one.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum SpanCommand {
-    /// Keeps the horizon from passing `at`, for a backup. Only for the empty key, in version 2.
+    /// Keeps the horizon from passing `at`, for a backup. Only for the empty key.
     Pin {
         backup: u64,
         at: u64,

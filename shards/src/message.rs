@@ -1,7 +1,4 @@
 //! The frames between nodes.
-//!
-//! A receiver drops and counts a whole frame with an unknown kind. Each frame therefore says which
-//! version its sender reads, and the notes of version 2 are sent only to nodes that read them.
 
 use std::fmt;
 
@@ -30,8 +27,6 @@ pub struct Message {
     pub(crate) time: u64,
     /// The number of ranges that the sender leads.
     pub(crate) leads: u32,
-    /// The newest version of the formats that the sender reads.
-    pub(crate) version: u32,
     /// The binary of the sender, as in [`quorate::Config::program`].
     pub(crate) program: u64,
 }
@@ -92,8 +87,6 @@ pub(crate) enum Note {
         to: u32,
         message: CopyMessage,
     },
-
-    // The notes of version 2.
     Vitals {
         vitals: Box<Vitals>,
     },
@@ -149,18 +142,6 @@ pub(crate) struct Order {
 }
 
 impl Note {
-    pub(crate) const fn needs_version_2(&self) -> bool {
-        matches!(
-            self,
-            Self::Vitals { .. }
-                | Self::Forward { .. }
-                | Self::Trial { .. }
-                | Self::TrialReply { .. }
-                | Self::Progress { .. }
-                | Self::Skip { .. }
-        )
-    }
-
     /// Returns the approximate size.
     pub(crate) fn cost_bytes(&self) -> usize {
         64 + match self {

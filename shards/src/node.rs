@@ -3,15 +3,13 @@
 mod members;
 mod recovery;
 mod remote;
-#[cfg(feature = "transactions")]
-mod rows;
 mod skips;
 mod start;
 mod worker;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -41,7 +39,6 @@ pub(crate) struct Node {
     pub(crate) transactions: crate::transactions::Handles,
     admit: fn(&[u8], NodeId) -> Result<(), ClientError>,
     open: Arc<AtomicUsize>,
-    has_version_2: Arc<AtomicBool>,
     slow_writes: Mutex<remote::SlowWrites>,
 }
 
@@ -59,7 +56,6 @@ struct Dispatcher {
     works: worker::Queue,
     callers: BTreeMap<u64, oneshot::Sender<Result<Bytes, ClientError>>>,
     open: Arc<AtomicUsize>,
-    has_version_2: Arc<AtomicBool>,
     skip_notes: mpsc::Sender<String>,
     resources: Arc<Resources>,
     end: Option<oneshot::Sender<Result<(), StopError>>>,
@@ -129,16 +125,6 @@ impl Node {
     pub(crate) fn stop(&self) {
         // An error means that the node has ended.
         _ = self.handle.with(|relay, _, now| relay.begin_stop(now));
-    }
-
-    /// Returns whether logs may have version 2 of the formats. If not, asks the catalog for it.
-    #[cfg_attr(not(feature = "transactions"), expect(dead_code, reason = "only they ask"))]
-    pub(crate) fn use_version_2(&self) -> bool {
-        let has_version_2 = self.has_version_2.load(Ordering::Relaxed);
-        if !has_version_2 {
-            _ = self.handle.with(|relay, _, _| relay.use_version_2());
-        }
-        has_version_2
     }
 
     /// Fails unless the binaries of all running members read all `commands`.
@@ -221,7 +207,6 @@ impl Application<Relay> for Dispatcher {
             Action::Identify { cluster, name } => self.resources.set_identity(cluster, name),
             Action::Dial { node, address } => self.resources.set_address(node, &address),
             Action::EndDoubt => self.resources.end_doubt(),
-            Action::UseVersion2 => self.has_version_2.store(true, Ordering::Relaxed),
             Action::Log(change) => self.resources.log_change(&change),
             // The order is repeated until the note is written.
             Action::WriteSkipNote(note) => drop(self.skip_notes.try_send(note)),

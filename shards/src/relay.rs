@@ -56,7 +56,6 @@ mod start;
 mod status;
 mod steering;
 mod trials;
-mod version;
 mod vitals;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -119,7 +118,8 @@ pub struct Relay {
     /// The replicas that compare their progress with the other members.
     inquiries: BTreeMap<u32, halts::Inquiry>,
     running_write: RunningWrite,
-    versions: version::Versions,
+    /// Whether commands need no compatibility check. Kept so that a write need not look at each node.
+    are_all_trusted: bool,
     recovery: recovery::Recovery,
     is_in_doubt: bool,
     is_disk_full: bool,
@@ -189,10 +189,6 @@ impl Relay {
     fn send(&mut self, to: u32, note: Note) {
         if self.recovery.is_frozen() {
             // A replayed write must not be acknowledged: its replica may be discarded.
-            return;
-        }
-        if note.needs_version_2() && !(self.is_new(to) && self.is_reachable(to)) {
-            // A silent node may return with release 0.1.1, which would drop the whole frame.
             return;
         }
         self.outbox.entry(to).or_default().push_back(note);
@@ -296,7 +292,7 @@ impl Relay {
         for number in std::mem::take(&mut self.busy) {
             self.attend(number);
         }
-        self.review_versions();
+        self.review_programs();
         self.continue_copies();
         self.steer();
         self.continue_hand_over();
@@ -329,7 +325,6 @@ impl Relay {
             number: self.catalog_number(),
             time: self.time(),
             leads: u32::try_from(self.leading.len()).unwrap_or(u32::MAX),
-            version: version::NEWEST,
             program: self.setup.program(),
         };
         Output::Send { to, message }

@@ -26,7 +26,7 @@ pub(crate) struct ReplicaMeta {
     /// Set if the replica began with data, at the bootstrap or by a split.
     pub(crate) birth: Option<Birth>,
 
-    // The following fields are stored apart, so that release 0.1.1 can read the others.
+    // The following fields are the *extension*, which is stored apart. Stores of 0.1.1 have none.
     pub(crate) merge: Option<MergeState>,
     pub(crate) halt: Option<Halt>,
     /// The last writes that this replica has left out, oldest first.

@@ -57,8 +57,8 @@ pub(crate) enum Outcome {
 }
 
 impl Requester {
-    /// A bit of the id: all members read values such as `Some(None)`, so the write may store them.
-    /// Release 0.1.1 never sets it, and passes it on unchanged.
+    /// A bit of the id, which every request has. Logs of release 0.1 also have writes without it,
+    /// which store `Some(None)` as `None`.
     pub(crate) const KEEPS_SOMES: u64 = 1 << 63;
 }
 

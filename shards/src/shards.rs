@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate::internal::{Running, decode_answer, encode_with_somes, open_part};
+use quorate::internal::{Running, decode_answer, encode_request, open_part};
 use quorate::store::Store;
 use quorate::{
     Backup, BackupError, ClientError, Config, Health, Host, Index, Machine, NodeId, Query,
@@ -142,7 +142,7 @@ impl<S: Machine> Shards<S> {
         command: S::Command,
     ) -> Result<S::Answer, ClientError> {
         let answer = async move {
-            let write = self.node().check(key.as_ref(), encode_with_somes(&command)?)?;
+            let write = self.node().check(key.as_ref(), encode_request(&command)?)?;
             self.node().write(vec![write])?.remove(0).await
         };
         decode_answer(&self.running.backend.observe_write(answer).await?)
@@ -161,7 +161,7 @@ impl<S: Machine> Shards<S> {
             if checked.len() == max {
                 return Err(ClientError::Refused { reason: format!("pass at most {max} writes") });
             }
-            checked.push(self.node().check(key.as_ref(), encode_with_somes(&command)?)?);
+            checked.push(self.node().check(key.as_ref(), encode_request(&command)?)?);
         }
         let mut answers = Vec::new();
         for answer in self.node().write(checked)? {

@@ -194,7 +194,6 @@ impl<S: Machine> Core<S> {
             // These concern the sockets, the files and the handles of a real node.
             Action::Identify { .. }
             | Action::Dial { .. }
-            | Action::UseVersion2
             | Action::WriteSkipNote(_)
             | Action::Finish => {}
         }

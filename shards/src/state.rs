@@ -213,7 +213,7 @@ impl<S: Machine> State<S> {
     fn load(&mut self) -> Result<(), StopError> {
         let Some(mut identity) = self.store.data.get(keys::IDENTITY) else { return Ok(()) };
         let version = u32::read(&mut identity).map_err(corrupt)?;
-        if !(VERSION..=VERSION_2).contains(&version) {
+        if !(1..=VERSION).contains(&version) {
             let reason = format!("the store has version {version}");
             let error = io::Error::new(io::ErrorKind::Unsupported, reason);
             return Err(StopError::Store(Arc::new(error)));
@@ -229,7 +229,7 @@ impl<S: Machine> State<S> {
             if let Some(mut extension) = self.store.data.get(keys::extension(meta.number)) {
                 meta.read_extension(&mut extension).map_err(corrupt)?;
             }
-            // After a rollback, release 0.1.1 may have passed the write without ending the halt.
+            // Release 0.1.1 may have run on this store, and passed the write without ending the halt.
             let next_index = meta.applied.index.next();
             meta.halt.take_if(|halt| halt.at.index != next_index);
             self.register(meta);
@@ -253,8 +253,8 @@ impl<S: Machine> State<S> {
                 self.reports.push(Report::Outcome(requester, outcome));
             }
 
-            Work::Export { number, to, request, reads_version_2 } => {
-                self.export(number, to, request, reads_version_2)?;
+            Work::Export { number, to, request } => {
+                self.export(number, to, request)?;
             }
             Work::EndExport { copy } => {
                 self.exports.remove(&copy);
@@ -290,24 +290,13 @@ impl<S: Machine> State<S> {
         Ok(())
     }
 
-    /// Stores the fields of a replica that release 0.1.1 lacks. Call it after each change of them.
+    /// Stores the extension of a replica. Call it after each change of its fields.
     fn save_extension(&mut self, number: u32) {
         let meta = &self.metas[&number];
         let mut extension = BytesMut::new();
         meta.write_extension(&mut extension);
         self.store.data.put(keys::extension(number), extension);
         self.changed.insert(number);
-
-        // Release 0.1.1 would serve the keys of a frozen replica.
-        if meta.merge.is_some() {
-            self.save_version(VERSION_2);
-        }
-    }
-
-    fn save_version(&mut self, version: u32) {
-        if let Some(identity) = self.identity.clone() {
-            self.store.data.put(keys::IDENTITY, (version, identity).to_bytes());
-        }
     }
 
     fn report_change(&mut self, number: u32) {
@@ -389,7 +378,6 @@ fn corrupt(error: DecodeError) -> StopError {
     StopError::Store(Arc::new(io::Error::new(io::ErrorKind::InvalidData, error)))
 }
 
-/// The version of the keys and values of a store, and so of its copies.
-const VERSION: u32 = 1;
-/// Takes the place of [`VERSION`] once release 0.1.1 must refuse the store or the copy.
-const VERSION_2: u32 = 2;
+/// The version of the keys and values of a store, and so of its copies. A store of version 1 has
+/// fewer kinds of keys, and needs no migration.
+const VERSION: u32 = 2;

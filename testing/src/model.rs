@@ -82,7 +82,7 @@ impl<S: StateMachine> Model<S> {
         let position = self.log.len();
         let before = self.state.clone();
         let answer = self.log[position - 1].apply_to(&mut self.state, position)?;
-        values::encode_command(&answer).map_err(|why| {
+        values::encode_value(&answer).map_err(|why| {
             Finding::new(READ_BACK, format!("the answer to command {position} is lost: {why}"))
         })?;
         self.views.push(self.rules.view(&self.state, Some(&answer))?);
@@ -276,7 +276,7 @@ fn is_equal<T: Serialize + DeserializeOwned + Send>(
     if found.digest() != expected.digest() {
         return false;
     }
-    let Ok(bytes) = values::encode_command(value) else { return false };
+    let Ok(bytes) = values::encode_value(value) else { return false };
     let read_back = || Tree::of(&values::decode_value::<T>(&bytes).ok()?).ok();
     let copies: Vec<Tree> = (0..TRIES).filter_map(|_| read_back()).collect();
     found.matches(expected, &Vec::from_iter(&copies))

@@ -124,7 +124,7 @@ impl<S: StateMachine> Replicas for States<S> {
         let command =
             guarded("the closure that draws commands", || Ok((rules.command)(&mut draw, state)))?;
         let text = Tree::of(&command).map_or_else(|_| "a command".to_owned(), |it| it.brief());
-        let bytes = values::encode_command(&command)
+        let bytes = values::encode_value(&command)
             .map_err(|why| Finding::new(READ_BACK, format!("nodes refuse {text}: {why}")))?;
         self.drawn.insert(write, (Entry { bytes, text: text.clone() }, command));
         Ok(text)

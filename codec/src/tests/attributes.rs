@@ -7,9 +7,11 @@ use std::net::IpAddr;
 
 use chrono::{DateTime, NaiveDate, Utc};
 use serde_json::json;
+use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use super::*;
+use crate::headers::Headers;
 
 values! {
     #[serde(rename_all = "camelCase", deny_unknown_fields, rename = "Renamed")]
@@ -154,38 +156,31 @@ fn easy() -> Easy {
 /// The requirements for storing a value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Needs {
-    /// It has the bytes of the first release.
+    /// It has the bytes of plain MessagePack.
     Nothing,
-    /// The first release reads it, but has written it in another way.
+    /// Plain MessagePack reads it, if bytes are written as arrays.
     Arrays,
+    /// It has a form that the prefix must name.
     Prefix,
 }
 
 #[track_caller]
 fn assert_stored<T: Value>(value: &T, needs: Needs) {
-    for prefixes in [Forbidden, Allowed] {
-        let command = encode_command(value, prefixes);
-        let state = snapshot(value, prefixes);
-        if needs == Needs::Prefix && prefixes == Forbidden {
-            assert!(command.is_err() && state.is_err());
-            continue;
-        }
-        let (command, state) = (command.unwrap(), state.unwrap());
-        assert_eq!(&decode_command::<T>(&command, no_migration).unwrap(), value);
-        assert_eq!(&decode_state::<T>(&state, no_migration).unwrap(), value);
-        try_command::<T>(&command, no_migration).unwrap();
-        if prefixes == Forbidden {
-            assert_eq!(command == released_bytes(value), needs == Needs::Nothing);
-            assert_eq!(&rmp_serde::from_slice::<T>(&command).unwrap(), value);
-            assert_eq!(&rmp_serde::from_slice::<T>(&state).unwrap(), value);
-        }
+    let command = encode(value).unwrap();
+    let state = snapshot(value).unwrap();
+    assert_eq!(&decode_command::<T>(&command, no_migration).unwrap(), value);
+    assert_eq!(&decode_state::<T>(&state, no_migration).unwrap(), value);
+    try_command::<T>(&command, no_migration).unwrap();
+    assert_eq!(decode_answer::<T>(&encode_answer(value).unwrap()).as_ref(), Some(value));
+
+    for stored in [command, state] {
+        let (headers, data) = Headers::split(&stored).unwrap();
+        assert_eq!(headers.form.is_some_and(Form::is_human_readable), needs == Needs::Prefix);
+        assert_eq!(data == released_bytes(value), needs == Needs::Nothing);
     }
-    let answer = encode_answer(value).unwrap();
-    assert_eq!(answer == released_bytes(value), needs == Needs::Nothing);
-    assert_eq!(decode_answer::<T>(&answer).as_ref(), Some(value));
 
     let expected = (needs == Needs::Nothing).then_some(value);
-    // An answer that the first release has stored is never handed out as another value.
+    // An answer that release 0.1.0 has stored is never handed out as another value.
     assert_eq!(decode_answer::<T>(&released_bytes(value)).as_ref(), expected);
 }
 
@@ -230,35 +225,63 @@ fn a_struct_with_a_tag_is_stored_with_a_prefix() {
             id: u8,
         }
     }
-    assert!(encode_command(&Tagged { id: 1 }, Forbidden).is_err());
-    let bytes = encode_command(&Tagged { id: 1 }, Allowed).unwrap();
+    let bytes = encode(&Tagged { id: 1 }).unwrap();
+    assert_eq!(bytes[..2], [0xc1, 0]);
+    assert_eq!(snapshot(&Tagged { id: 1 }).unwrap(), bytes);
     assert_eq!(decode_command(&bytes, no_migration).ok(), Some(Tagged { id: 1 }));
 }
 
 #[test]
 fn only_values_in_serdes_buffer_get_a_prefix() {
     let plain = Inner { payload: 1_u8 };
-    assert_eq!(encode_command(&plain, Allowed).unwrap(), released_bytes(&plain));
+    assert_eq!(encode(&plain).unwrap(), released_bytes(&plain));
     let tagged = Internal::Struct { payload: 1_u8 };
     let expected = [&[0xc1, 0], &released_bytes(&tagged)[..]].concat();
-    assert_eq!(encode_command(&tagged, Allowed).unwrap(), expected);
-    assert_eq!(snapshot(&tagged, Allowed).unwrap(), expected);
+    assert_eq!(encode(&tagged).unwrap(), expected);
+    assert_eq!(snapshot(&tagged).unwrap(), expected);
 }
 
 #[test]
 fn a_wide_integer_in_serdes_buffer_is_refused_by_its_name() {
     let value = Flattened { id: 1, inner: Inner { payload: 7_u128 } };
-    for error in [encode_command(&value, Allowed), snapshot(&value, Allowed)] {
+    for error in [encode(&value), snapshot(&value)] {
         let error = error.unwrap_err().to_string();
         assert!(error.contains("`payload`") && error.contains("128-bit"), "{error}");
     }
 }
 
 #[test]
-fn an_address_in_serdes_buffer_is_refused_by_its_name_until_all_nodes_are_upgraded() {
-    let value = Inner { payload: Internal::Struct { payload: address() } };
-    let error = encode_command(&value, Forbidden).unwrap_err().to_string();
-    assert!(error.contains("`payload.payload`") && error.contains("upgrade"), "{error}");
+fn a_unit_struct_is_kept_in_an_untagged_enum() {
+    values! {
+        struct Marker;
+
+        #[serde(untagged)]
+        enum Limit {
+            Count(u8),
+            Unlimited(Marker),
+        }
+    }
+    assert_stored(&Limit::Unlimited(Marker), Needs::Prefix);
+    let others = (Marker, Some(Marker), None::<Marker>, Some(None::<u8>), ID, address());
+    assert_stored(&(Limit::Unlimited(Marker), others.clone(), buffered(&others)), Needs::Prefix);
+}
+
+#[test]
+fn raw_json_is_kept() {
+    #[derive(Clone, Debug, Deserialize, Serialize)]
+    struct Event {
+        body: Box<RawValue>,
+        others: Vec<Option<Box<RawValue>>>,
+    }
+    impl PartialEq for Event {
+        fn eq(&self, other: &Self) -> bool {
+            format!("{self:?}") == format!("{other:?}")
+        }
+    }
+    let raw = |text: &str| RawValue::from_string(text.to_owned()).unwrap();
+    let event =
+        Event { body: raw(r#"{"b": 1.50, "a": []}"#), others: vec![Some(raw("null")), None] };
+    assert_stored(&event, Needs::Nothing);
 }
 
 #[test]
@@ -285,13 +308,12 @@ fn harmless_changes_are_accepted() {
         nan: (f32::NAN, -f64::NAN),
         rest: (0..20).map(|it| (format!("k{it}"), f64::NAN)).collect(),
     };
-    for prefixes in [Forbidden, Allowed] {
-        let spool = encode_state(state(), Form::default(), prefixes, Spool::default()).unwrap();
-        let out = spool.read_at(0, usize::MAX).unwrap();
-        assert!(out.ends_with(&released_bytes(&state())));
-        let read: State = decode_state(&out, no_migration).unwrap();
-        assert!(read.cache == 0 && read.nested.is_none() && read.nan.1.is_nan(), "{read:?}");
-        assert_eq!(encode_command(&state(), prefixes).unwrap(), out);
-        try_command::<State>(&out, no_migration).unwrap();
-    }
+    let spool = encode_state(state(), Form::default(), Spool::default()).unwrap();
+    let out = spool.read_at(0, usize::MAX).unwrap();
+    assert!(out.ends_with(&released_bytes(&state())));
+    let read: State = decode_state(&out, no_migration).unwrap();
+    assert!(read.cache == 0 && read.nan.1.is_nan(), "{read:?}");
+    assert_eq!((read.nested, read.omitted, read.unit), (Some(None), Some(None), Some(())));
+    assert_eq!(encode(&state()).unwrap(), out);
+    try_command::<State>(&out, no_migration).unwrap();
 }

@@ -1,6 +1,7 @@
-//! Stored values and fingerprints. Nodes of different versions rely on both.
+//! The bytes of stored values, and the fingerprints that nodes compare.
 
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 use std::net::IpAddr;
 
 use super::*;
@@ -15,13 +16,27 @@ fn each_form_keeps_its_bytes() {
         (Form::ReadableArrays, b"\xc1\x03\x93\x91\x07\x91\x08\xa9192.0.2.1"),
     ];
     for (form, stored) in cases {
-        let spool = encode_state(value.clone(), form, Allowed, Bytes::new().into()).unwrap();
+        let spool = encode_state(value.clone(), form, Bytes::new().into()).unwrap();
         assert_eq!(spool.read_at(0, usize::MAX).unwrap(), stored, "{form:?}");
         assert_eq!(decode_state(stored, no_migration).ok().as_ref(), Some(&value), "{form:?}");
         if !form.is_human_readable() {
             let prefixed = [&[0xc1, form as u8], stored].concat();
             assert_eq!(decode_state(&prefixed, no_migration).ok().as_ref(), Some(&value));
         }
+    }
+}
+
+#[test]
+fn a_unit_struct_is_nil_only_in_the_last_form() {
+    let value = (PhantomData::<u8>, Bytes::from_static(&[8]));
+    let cases: [(Form, &[u8]); 2] = [
+        (Form::ReadableArrays, b"\xc1\x03\x92\x90\x91\x08"),
+        (Form::LikeJson, b"\xc1\x06\x92\xc0\x91\x08"),
+    ];
+    for (form, stored) in cases {
+        let spool = encode_state(value.clone(), form, Spool::default()).unwrap();
+        assert_eq!(spool.read_at(0, usize::MAX).unwrap(), stored, "{form:?}");
+        assert_eq!(decode_state(stored, no_migration).ok().as_ref(), Some(&value), "{form:?}");
     }
 }
 

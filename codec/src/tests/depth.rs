@@ -31,51 +31,46 @@ fn list(levels: usize) -> List {
 }
 
 /// Encodes `value` on a stack as small as that of a tokio worker.
-fn command<T: Value + Sync>(value: &T, prefixes: Prefixes) -> Result<Bytes, EncodeError> {
-    on_stack(2 << 20, || encode_command(value, prefixes))
+fn command<T: Value + Sync>(value: &T) -> Result<Bytes, EncodeError> {
+    on_stack(2 << 20, || encode(value))
 }
 
 #[test]
 fn a_command_that_is_too_deep_is_refused_on_a_small_stack() {
     on_stack(STACK_BYTES, || {
         for levels in [1025, 10_000] {
-            let error = command(&filter(levels), Allowed).unwrap_err().to_string();
+            let error = command(&filter(levels)).unwrap_err().to_string();
             assert!(error.contains("`Not.Not.") && error.contains("1024 levels"), "{error}");
             assert!(error.len() < 200, "{error}");
         }
         let chain = (0..200_000).fold(Chain(None), |next, _| Chain(Some(Box::new(next))));
-        assert!(command(&chain, Allowed).unwrap_err().to_string().contains("stack"));
+        assert!(command(&chain).unwrap_err().to_string().contains("stack"));
     });
 }
 
 #[test]
 fn a_command_within_the_limit_is_accepted_on_a_small_stack() {
-    fn check<T: Value + Sync>(value: &T, prefixes: Prefixes) {
-        let bytes = command(value, prefixes).unwrap();
+    fn check<T: Value + Sync>(value: &T) {
+        let bytes = command(value).unwrap();
         assert!(decode_command::<T>(&bytes, no_migration).unwrap() == *value);
     }
     on_stack(STACK_BYTES, || {
-        check(&filter(1024), Forbidden);
-        check(&list(1023), Forbidden);
-        // The first release cannot read 1,024 nested structs.
-        assert!(command(&list(1024), Forbidden).is_err());
-        check(&list(1024), Allowed);
+        check(&filter(1024));
+        check(&list(1024));
         let not = |inner, _| Tagged::Not { inner: Box::new(inner), note: None };
         for levels in [23, 1023] {
-            check(&(0..levels).fold(Tagged::Leaf, not), Allowed);
+            check(&(0..levels).fold(Tagged::Leaf, not));
         }
     });
 }
 
 #[test]
-fn deep_states_need_a_prefix_and_have_a_limit() {
+fn the_depth_of_states_has_a_limit() {
     on_stack(STACK_BYTES, || {
         let state = list(16_384);
-        let bytes = snapshot(&state, Allowed).unwrap();
-        assert_eq!(bytes[..2], [0xc1, 0]);
+        let bytes = snapshot(&state).unwrap();
         assert!(decode_state::<List>(&bytes, no_migration).unwrap() == state);
-        assert!(snapshot(&list(1024), Forbidden).is_err());
-        let error = snapshot(&list(16_385), Allowed).unwrap_err().to_string();
+        let error = snapshot(&list(16_385)).unwrap_err().to_string();
         assert!(error.contains("16384 levels"), "{error}");
     });
 }

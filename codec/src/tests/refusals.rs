@@ -7,12 +7,10 @@ use super::*;
 /// Asserts that `value` is rejected as a command and as a state, with `words` in both errors.
 #[track_caller]
 fn assert_refused<T: Value>(value: &T, words: &[&str]) {
-    for prefixes in [Forbidden, Allowed] {
-        for result in [encode_command(value, prefixes), snapshot(value, prefixes)] {
-            let error = result.unwrap_err().to_string();
-            assert!(words.iter().all(|word| error.contains(word)), "{error}");
-            assert!(!error.contains("secret"), "{error}");
-        }
+    for result in [encode(value), snapshot(value)] {
+        let error = result.unwrap_err().to_string();
+        assert!(words.iter().all(|word| error.contains(word)), "{error}");
+        assert!(!error.contains("secret"), "{error}");
     }
     assert_eq!(encode_answer(value).and_then(|bytes| decode_answer::<T>(&bytes)), None);
 }
@@ -36,7 +34,7 @@ fn a_skipped_field_without_a_default_is_refused() {
         }
     }
     assert_refused(&users(User { tags: vec![] }), &["`users.tags`", "#[serde(default)]"]);
-    assert!(snapshot(&users(User { tags: vec!["a".into()] }), Forbidden).is_ok());
+    assert!(snapshot(&users(User { tags: vec!["a".into()] })).is_ok());
 }
 
 #[test]
@@ -70,7 +68,7 @@ fn an_untagged_variant_that_is_read_as_another_one_is_refused() {
     let user = |id| users(User { name: "secret".into(), id });
     assert_refused(&user(Id::Large(5)), &["`users.id`", "another value"]);
     assert_refused(&user(Id::Group(GroupId("secret".into()))), &["`users.id`", "another value"]);
-    assert!(encode_command(&user(Id::Large(500)), Forbidden).is_ok());
+    assert!(encode(&user(Id::Large(500))).is_ok());
 }
 
 #[test]
@@ -99,4 +97,21 @@ fn errors_of_custom_code_name_the_field_and_no_value() {
     assert_refused(&users(Event::Login { password: "secret".into() }), &["`users.Login.password`"]);
     let count = Event::Count { count: "secret".into() };
     assert_refused(&users(count), &["`users.Count.count`", "expected a sequence"]);
+}
+
+#[test]
+fn a_some_that_the_type_drops_is_refused() {
+    values! {
+        struct User {
+            #[serde(deserialize_with = "without_inner_option")]
+            name: Option<Option<u8>>,
+        }
+    }
+    fn without_inner_option<'de, D: serde::Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Option<u8>>, D::Error> {
+        Ok(Option::<Option<u8>>::deserialize(from)?.flatten().map(Some))
+    }
+    assert_refused(&users(User { name: Some(None) }), &["`users.name`", "another value"]);
+    assert!(encode(&users(User { name: Some(Some(1)) })).is_ok());
 }

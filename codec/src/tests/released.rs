@@ -1,4 +1,4 @@
-//! Data that the first release has written, or must read.
+//! Data that release 0.1.0 has written.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::*;
+use crate::headers::Headers;
 
 values! {
     #[serde(tag = "type")]
@@ -55,7 +56,8 @@ fn the_first_form_has_the_bytes_of_the_first_release() {
     let edges: Vec<_> = powers.flat_map(|it| [it - 1, it, -it, -it - 1]).collect();
     for len in [0, 1, 10, 11, 15, 16, 31, 32, 255, 256, 65_535, 65_536] {
         let value = tokens(edges.clone(), len);
-        assert!(encode_command(&value, Forbidden).unwrap() == released_bytes(&value), "{len}");
+        let stored = encode(&value).unwrap();
+        assert!(Headers::split(&stored).unwrap().1 == released_bytes(&value), "{len}");
     }
 }
 
@@ -64,7 +66,7 @@ proptest! {
     fn no_bytes_make_a_reader_panic(
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
-        let mut bytes = encode_command(&tokens(vec![1, -300], 3), Allowed).unwrap().to_vec();
+        let mut bytes = encode(&tokens(vec![1, -300], 3)).unwrap().to_vec();
         for (position, byte) in changes {
             *position.get_mut(&mut bytes) = byte;
         }

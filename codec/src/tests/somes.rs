@@ -3,7 +3,7 @@
 use serde_json::Value::{self as Json, Null};
 
 use super::*;
-use crate::node::Prefixes::WithSomes;
+use crate::headers::Headers;
 
 type Nested = Option<Option<u8>>;
 
@@ -46,13 +46,11 @@ fn always_some<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(
 
 #[track_caller]
 fn assert_kept<T: Value + Send>(value: &T) {
-    for is_upgraded in [false, true] {
-        let command = encode_for_members(value, is_upgraded).unwrap();
-        assert_eq!(&decode_command::<T>(&command, no_migration).unwrap(), value);
-        assert_eq!(&decode_reply::<T>(&command).unwrap(), value);
-        assert_eq!(try_command::<T>(&command, no_migration).unwrap(), None);
-    }
-    let state = snapshot(value, WithSomes).unwrap();
+    let command = encode(value).unwrap();
+    assert_eq!(&decode_command::<T>(&command, no_migration).unwrap(), value);
+    assert_eq!(&decode_reply::<T>(&command).unwrap(), value);
+    assert_eq!(try_command::<T>(&command, no_migration).unwrap(), None);
+    let state = snapshot(value).unwrap();
     assert_eq!(&decode_state::<T>(&state, no_migration).unwrap(), value);
     assert_eq!(decode_answer::<T>(&encode_answer(value).unwrap()).as_ref(), Some(value));
 }
@@ -75,11 +73,10 @@ fn commands_states_and_answers_keep_each_some() {
 #[test]
 fn the_list_keeps_its_bytes_and_precedes_the_released_form() {
     let value = (None::<u8>, Some(Some(())), Some(7));
-    let bytes = encode_command(&value, WithSomes).unwrap();
-    let (list, rest) = bytes.split_at(somes_bytes(&bytes));
-    assert_eq!(list, b"\xc1\x04\x02\0\0\0\x01\0\0\0\x01\0\0\0");
-    assert_eq!(rest, released_bytes(&value));
-    assert_eq!(encode_command(&value, Allowed).unwrap(), rest);
+    let bytes = encode(&value).unwrap();
+    let list = b"\xc1\x04\x02\0\0\0\x01\0\0\0\x01\0\0\0";
+    assert_eq!(bytes, [&list[..], &released_bytes(&value)].concat());
+    assert_eq!(without_lists(&bytes), released_bytes(&value));
 
     for end in 0..bytes.len() {
         assert!(decode_state::<Json>(&bytes[..end], no_migration).is_err(), "{end}");
@@ -89,23 +86,25 @@ fn the_list_keeps_its_bytes_and_precedes_the_released_form() {
 #[test]
 fn an_older_program_counts_the_nils_that_it_skips() {
     let answer = New { added: vec![None, Some(())], last: Some(None) };
-    let bytes = encode_command(&answer, WithSomes).unwrap();
+    let bytes = encode(&answer).unwrap();
     assert_eq!(decode_reply::<Old>(&bytes).unwrap(), Old { last: Some(None) });
 
-    let command = encode_command(&New { added: Some(()), last: None }, WithSomes).unwrap();
+    let command = encode(&New { added: Some(()), last: None }).unwrap();
     let error = try_command::<Old>(&command, no_migration).unwrap_err();
     assert!(error.to_string().contains("added"), "{error}");
 }
 
 #[test]
-fn a_type_that_has_lost_an_option_reads_none() {
-    let state = snapshot(&Some(None::<u8>), WithSomes).unwrap();
-    assert_eq!(decode_state::<Option<u8>>(&state, no_migration).unwrap(), None);
+fn a_type_that_has_lost_an_option_needs_a_migration() {
+    let state = snapshot(&Some(None::<u8>)).unwrap();
+    assert!(decode_state::<Option<u8>>(&state, no_migration).is_err());
+    assert_eq!(decode_state::<Option<u8>>(&state, |_| Some(None)).unwrap(), None);
 }
 
 #[test]
 fn a_list_of_any_depth_fits_a_small_stack() {
-    let bytes = [crate::somes::encode_list(&vec![[0; 4]; 100_000]), vec![0xc0]].concat();
+    let headers = Headers { somes: &vec![[0; 4]; 100_000], ..Headers::default() };
+    let bytes = [headers.encode(), vec![0xc0]].concat();
     assert_eq!(on_stack(256 << 10, || decode_reply::<Json>(&bytes)).unwrap(), Null);
 }
 

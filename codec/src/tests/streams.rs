@@ -28,9 +28,9 @@ fn headers_of_unknown_lengths_are_filled_in_any_block() {
     for size in 0..50 {
         let leaves = (0..size).map(|size| tree(size, Vec::new())).collect();
         let state = tree(size, vec![tree(1, leaves)]);
-        assert_eq!(snapshot(&state, Forbidden).unwrap(), released_bytes(&state));
-        let bytes = snapshot(&state, Allowed).unwrap();
-        assert_eq!(bytes, encode_command(&state, Allowed).unwrap());
+        let bytes = snapshot(&state).unwrap();
+        assert_eq!(bytes[2..], released_bytes(&state));
+        assert_eq!(bytes, encode(&state).unwrap());
         assert_eq!(decode_state::<Tree>(&bytes, no_migration).unwrap(), state);
     }
 }
@@ -55,7 +55,7 @@ fn a_state_that_borrows_texts_is_read_from_a_slice() {
     }
     for variant in [Name::Fails, Name::Defaults, Name::Panics] {
         let state = variant("tea".to_owned());
-        let bytes = snapshot(&state, Allowed).unwrap();
+        let bytes = snapshot(&state).unwrap();
         assert_eq!(decode_state::<Name>(&bytes, no_migration).unwrap(), state);
     }
 }
@@ -68,17 +68,4 @@ fn a_part_of_a_state_and_a_state_with_a_rest_are_refused() {
         let result = decode_state::<Vec<String>>(&longer[..end], no_migration);
         assert_eq!(result.is_ok(), end == whole.len(), "{end}");
     }
-}
-
-#[test]
-fn a_state_for_the_first_release_has_no_ignored_field_and_no_readable_form() {
-    values! {
-        #[serde(tag = "kind")]
-        struct WithTag {
-            count: u8,
-        }
-    }
-    assert!(snapshot(&WithTag { count: 1 }, Forbidden).is_err());
-    assert!(has_prefix(&snapshot(&WithTag { count: 1 }, Allowed).unwrap()));
-    assert!(encode_state(1, Form::Readable, Forbidden, Spool::default()).is_err());
 }

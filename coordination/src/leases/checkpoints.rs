@@ -7,8 +7,7 @@
 //! bit 63: 1 | bits 56 to 62: the age in seconds | bits 0 to 55: the low bits of the lease number
 //! ```
 //!
-//! Older releases ignore it, like any outdated `Due`. All releases keep the same state, because
-//! checkpoints never affect the result of a command, and snapshots do not have them.
+//! Checkpoints never affect the result of a command, and snapshots do not have them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -23,7 +23,7 @@ pub(super) struct Stored {
     leases: OrdMap<LeaseId, Granted<OrdSet<Bytes>>>,
     last_number: u64,
     queues: OrdSet<Ticket>,
-    // Only commands of version 2 set the following fields. Until then, snapshots leave them out.
+    // Snapshots leave out the following fields while they have their defaults.
     #[serde(default, skip_serializing_if = "Limits::are_default")]
     limits: Limits,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt as _, join, pending, poll_fn, select};
 use parking_lot::Mutex;
-use quorate::{Client, ClientError, Node, Query, WriteError};
+use quorate::{Client, Node, Query};
 use quorate_core::Timer;
 
 use super::gauges::publish_gauges;
@@ -110,35 +110,11 @@ impl Link {
         if self.is_seeded.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let seeding = async {
-            // A cluster in use gets no new command, so its members can return to release 0.1.1.
-            if self.read(IsUnused {}).await? && !self.may_miss_a_trial().await? {
-                self.write(QueueCommand::Seed { random: 0 }).await?;
-            }
-            Ok(())
-        };
-        match seeding.await {
-            // With a member of that release, the ids begin at 1.
-            Ok(())
-            | Err(
-                QueueError::Write(WriteError::NotUpgraded { .. })
-                | QueueError::Client(
-                    ClientError::NotUpgraded { .. } | ClientError::UnknownQuery { .. },
-                ),
-            ) => {}
-            Err(error) => return Err(error),
+        if self.read(IsUnused {}).await? {
+            self.write(QueueCommand::Seed { random: 0 }).await?;
         }
         self.is_seeded.store(true, Ordering::Relaxed);
         Ok(())
-    }
-
-    /// Returns whether a member with another program would miss the trial of a command.
-    async fn may_miss_a_trial(&self) -> Result<bool, QueueError> {
-        let status = match &self.route {
-            Route::Member(Member { node, .. }) => node.status().await?,
-            Route::Remote(client) => client.status().await?,
-        };
-        Ok(status.peer_problems.iter().any(|problem| status.other_programs.contains(&problem.node)))
     }
 
     pub(super) async fn read<Q: Query<QueueStore>>(

@@ -26,13 +26,13 @@ use crate::{
 /// # Changing the type
 ///
 /// The type may gain variants, and fields with `#[serde(default)]`. Upgrade all nodes before you
-/// use them: an old version relays such a value, but reads it as `Unreadable`. **An old version
-/// also mistakes `Some(0)`, `Some(false)` and `Some("")` in a new field for `None`.**
+/// use them: an old version relays such a value, but reads it as `Unreadable`. Every `Some` in a
+/// new field counts as a use, also `Some(0)`.
 ///
 /// During a rolling upgrade, a compatibility check refuses any write that a connected peer with
 /// another [version](super::Config::program) could not read. The check limits a node to one write
-/// per round trip, except for plain counters. It skips a peer that is down, runs release 0.1.1, or
-/// has used neither the name nor the type since it started.
+/// per round trip, except for plain counters. It skips a peer that is down, or has used neither the
+/// name nor the type since it started.
 ///
 /// Equal keys of an [`RwSet`], an [`LwwMap`] or an [`OrMap`] should serialize to the same bytes.
 /// Otherwise a removal or a reset may lose against a concurrent write with the other encoding.

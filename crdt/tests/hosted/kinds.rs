@@ -113,6 +113,15 @@ async fn an_old_program_relays_a_new_field_and_does_not_drop_it() {
 }
 
 #[tokio::test]
+async fn an_old_program_does_not_take_an_empty_text_for_an_absent_field() {
+    let site = Site::new();
+    let node = start(&site, 1, &[1]).await;
+    add(&node, "cart", NewItem { id: 1, color: Some(String::new()) }).await;
+    let read = node.value::<OrSet<Item>>("cart").read(OrSet::len).await;
+    assert!(matches!(read, Err(RequestError::Unreadable { .. })), "{read:?}");
+}
+
+#[tokio::test]
 async fn a_name_has_one_type_until_it_is_removed() {
     let site = Site::new();
     let node = start(&site, 1, &[1]).await;

@@ -182,6 +182,6 @@ fn work_is_checked_only_at_its_own_participant() {
         world.time.run(new.transact([(NodeId(1), own), (NodeId(2), New { id: 1, cap })]))
     };
     assert_has(transact(Some(5)).unwrap_err(), "cap");
-    assert_has(transact(Some(0)).unwrap_err(), "looks empty");
+    assert_has(transact(Some(0)).unwrap_err(), "cap");
     transact(None).unwrap();
 }

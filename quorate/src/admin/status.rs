@@ -112,7 +112,7 @@ pub struct ShardCounts {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lag: u64,
     /// The ranges, counting the catalog, that have no healthy majority without this node. Stop the
-    /// node only at 0. A node of version 0.1.1 reports `None`.
+    /// node only at 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub critical: Option<u64>,
 }
@@ -214,7 +214,7 @@ pub enum Reason {
         /// Its setting.
         founders: BTreeSet<NodeId>,
     },
-    /// The peer runs a version of this crate that knows no random identities.
+    /// The peer runs release 0.1, and is reached by a transport that does not refuse it.
     OldVersion,
     /// The peer has no entries yet.
     Empty,
@@ -313,7 +313,10 @@ impl fmt::Display for Reason {
                     "has the founders [{names}]: give all initial members the same `founders`"
                 )
             }
-            Self::OldVersion => f.write_str("runs an older version of quorate: upgrade it"),
+            Self::OldVersion => f.write_str(
+                "runs release 0.1 of quorate: stop all nodes and clients, and start them with the \
+                 new release",
+            ),
             Self::Empty => f.write_str("has no entries yet"),
             Self::NotAdded { identity } => write!(
                 f,

@@ -53,8 +53,8 @@ pub enum ClientError {
         /// The field that is the cause.
         reason: String,
     },
-    /// A node cannot read the request, or runs an older version of this crate. Finish the upgrade,
-    /// and check that the addresses are those of a cluster with this type of state.
+    /// A node cannot read the request. Finish the upgrade of your program, and check that the
+    /// addresses are those of a cluster with this type of state.
     #[error("{node} must be upgraded, or its address is that of another service: {reason}")]
     NotUpgraded {
         /// The node.

@@ -151,8 +151,6 @@ impl<R: Ranges> Sharded<R> {
 }
 
 impl<R: Ranges> Backend for Sharded<R> {
-    const MOVES_LISTS: bool = false;
-
     fn config(&self) -> &Config {
         &self.resources.config
     }

@@ -10,10 +10,9 @@ use quorate_consensus::raft::ReadPolicy;
 use super::{AnyNode, Node};
 use crate::ClusterId;
 use crate::admin::backup::{Backup, BackupError, BackupInfo, Pieces};
-use crate::codec::{Form, Prefixes};
+use crate::codec::Form;
 use crate::error::ReadError;
 use crate::protocol::header::Label;
-use crate::protocol::relay::Support;
 use crate::state::machine::Machine;
 use crate::state::replicated::Encoding;
 use crate::state::work::Work;
@@ -61,17 +60,12 @@ impl AnyNode {
         // A node has its identity only once it has found its cluster.
         self.view(ReadPolicy::Lease, patience, |_| ()).await?;
         let identity = self.progress().identity.get().cloned().ok_or(ReadError::NoLeader)?;
-        // During an upgrade, the former release must be able to restore the backup.
-        let prefixes = match self.inspect(|relay, _| relay.support_for_somes()).await {
-            Some(Support::NotAll) => Prefixes::Allowed,
-            _ => Prefixes::WithSomes,
-        };
 
         let mut form = Form::default();
         loop {
             let (caller, encoded) = oneshot::channel();
             let label = Label::of(identity.clone());
-            let encoding = Encoding { label, form, prefixes };
+            let encoding = Encoding { label, form };
             let last = self.view(ReadPolicy::Lease, patience, move |view| {
                 let encode = view.keeper.backup(view.current, encoding);
                 view.work.push(Work::Backup { encode, caller });
@@ -86,8 +80,7 @@ impl AnyNode {
                     return Ok(Pieces::new(&info, snapshot));
                 }
                 Err(reason) => {
-                    let next = form.next(prefixes);
-                    form = next.ok_or(BackupError::Unreadable { reason })?;
+                    form = form.next().ok_or(BackupError::Unreadable { reason })?;
                 }
             }
         }

@@ -53,10 +53,6 @@ enum Place {
 pub(crate) struct Progress {
     /// The last entry that the state has applied.
     pub(crate) applied: AtomicU64,
-    /// Whether commands may use version 2 of the formats.
-    pub(crate) is_upgraded: AtomicBool,
-    /// Whether this node has committed an entry that raises the cluster version to 2.
-    pub(crate) has_raised_version: AtomicBool,
     /// The term of the last change of the leader.
     pub(crate) term: AtomicU64,
     /// Whether the storage may forget its doubt.
@@ -255,7 +251,6 @@ impl Application<Relay> for Dispatcher {
                 self.progress.identity.get_or_init(|| identity.clone());
                 self.environment.set_identity(identity);
             }
-            Event::Upgraded => self.progress.is_upgraded.store(true, Ordering::Relaxed),
             Event::DoubtEnded => self.progress.has_doubt_ended.store(true, Ordering::Relaxed),
             Event::Removed => self.finish(Err(StopError::Removed)),
             Event::Replaced => self.finish(Err(StopError::Replaced)),

@@ -11,7 +11,7 @@ use crate::state::keeper::InitialState;
 use crate::state::machine::StateMachine;
 use crate::state::program::program;
 
-impl<S: StateMachine> Node<S, S> {
+impl<S: StateMachine> Node<S> {
     /// Makes a node that uses any storage, transport and timer, in real or virtual time. The future
     /// runs the node, including its state: poll it until it ends. This call blocks while it reads
     /// the records.

@@ -11,7 +11,7 @@ use crate::server::part::{BeforeStop, NodeOperations, open_part};
 use crate::store::Store;
 use crate::{Config, DiskMachine, Machine, OnDisk, StartError, StateMachine};
 
-impl<S: StateMachine> Node<S, S> {
+impl<S: StateMachine> Node<S> {
     /// Like [`start`](Self::start), as the part `name` of `host`. The host supplies the peers, the
     /// port, TLS, the directory and the runtime. Clients set [`part`](crate::ClientConfig::part).
     ///

@@ -13,14 +13,12 @@ use crate::admin::meter::Kind;
 use crate::error::ReadError;
 use crate::protocol::relay::Relay;
 use crate::state::follow::Commands;
+use crate::state::machine::Machine;
 use crate::state::machine::erased::{self, AnyState, AnyValue, downcast};
-use crate::state::machine::{Machine, StateOf};
 use crate::state::reply::Reply;
 use crate::state::{Task, View};
 
-// `V` and `StateOf` serve only inference: they let the argument of a closure determine `S`.
-#[expect(private_bounds, reason = "every `Machine::State` meets the bound")]
-impl<S: Machine<State = V>, V: StateOf<S> + 'static> Node<S, V> {
+impl<S: Machine> Node<S> {
     /// Reads the state of this node, which contains every write that was acknowledged before this
     /// call, at any node.
     ///
@@ -58,7 +56,7 @@ impl<S: Machine<State = V>, V: StateOf<S> + 'static> Node<S, V> {
     /// ```
     pub async fn read<R: Send + 'static>(
         &self,
-        read: impl FnOnce(&V) -> R + Send + 'static,
+        read: impl FnOnce(&S::State) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
         self.read_with(ReadPolicy::Lease, read).await
     }
@@ -102,7 +100,7 @@ impl<S: Machine<State = V>, V: StateOf<S> + 'static> Node<S, V> {
     pub async fn read_stale<R: Send + 'static>(
         &self,
         max_age: Duration,
-        read: impl FnOnce(&V) -> R + Send + 'static,
+        read: impl FnOnce(&S::State) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
         self.read_with(ReadPolicy::Stale { max_age, max_lag: u64::MAX }, read).await
     }
@@ -141,7 +139,7 @@ impl<S: Machine<State = V>, V: StateOf<S> + 'static> Node<S, V> {
     /// ```
     pub async fn wait_for<R: Send + 'static>(
         &self,
-        mut read: impl FnMut(&V) -> Option<R> + Send + 'static,
+        mut read: impl FnMut(&S::State) -> Option<R> + Send + 'static,
     ) -> Result<R, ReadError> {
         let condition = move |state: &dyn AnyState| read(state.get()).map(erased::value);
         self.any().wait_for(Box::new(condition)).await.map(|seen| downcast(seen))
@@ -186,7 +184,7 @@ impl<S: Machine<State = V>, V: StateOf<S> + 'static> Node<S, V> {
     /// ```
     pub async fn follow<R: Send + 'static>(
         &self,
-        read: impl FnOnce(&V) -> R + Send + 'static,
+        read: impl FnOnce(&S::State) -> R + Send + 'static,
     ) -> Result<(R, Commands<S>), ReadError> {
         let begin = |view: View<'_>| {
             let seen = read(view.state().get());
@@ -199,7 +197,7 @@ impl<S: Machine<State = V>, V: StateOf<S> + 'static> Node<S, V> {
     async fn read_with<R: Send + 'static>(
         &self,
         policy: ReadPolicy,
-        read: impl FnOnce(&V) -> R + Send + 'static,
+        read: impl FnOnce(&S::State) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
         let read = |view: View<'_>| erased::value(read(view.state().get()));
         self.any().read(policy, Box::new(read)).await.map(|seen| downcast(seen))

@@ -107,8 +107,6 @@ impl AnyNode {
 }
 
 impl Backend for AnyNode {
-    const MOVES_LISTS: bool = true;
-
     fn config(&self) -> &Config {
         &self.config
     }

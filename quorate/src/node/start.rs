@@ -10,7 +10,7 @@ use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, future};
 use quorate_consensus::{Index, LogId, Term};
-use quorate_core::{NodeId, Runtime as _, Storage as _, Timer as _};
+use quorate_core::{Runtime as _, Storage as _, Timer as _};
 use quorate_raft_store::RaftStore;
 use quorate_wal::data_dir::Upkeep;
 use quorate_wal::{Directory, Wal};
@@ -30,7 +30,7 @@ use crate::state::machine::StateMachine;
 use environment::TcpAndLog;
 use room::Room;
 
-impl<S: StateMachine> Node<S, S> {
+impl<S: StateMachine> Node<S> {
     /// Starts a node on the present tokio runtime, which needs `net` and `time`. Does not wait for
     /// a leader: requests do. [`status`](Self::status) names the peers that the node waits for.
     /// Under another executor, the node runs on up to four threads that the process shares.
@@ -117,7 +117,6 @@ async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
         Ok(move |mut log: Log, upkeep: &Upkeep| {
             let (index, term) = upkeep.run().last_commit();
             log.known_commit = LogId { index: Index(index), term: Term(term) };
-            log.claimants = upkeep.run().claimants();
             read(&own_config, log)
         })
     };
@@ -187,7 +186,6 @@ struct Log {
     torn_bytes: u64,
     /// The last entry that an earlier run has known to be committed.
     known_commit: LogId,
-    claimants: Vec<NodeId>,
     room: Room,
 }
 
@@ -219,10 +217,7 @@ fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
 
     let wal = storage.records().wal().clone();
     let torn_bytes = recovered.cut.map_or(0, |cut| cut.bytes);
-    Ok((
-        Log { storage, torn_bytes, known_commit: LogId::default(), claimants: Vec::new(), room },
-        wal,
-    ))
+    Ok((Log { storage, torn_bytes, known_commit: LogId::default(), room }, wal))
 }
 
 /// Reads the log. Blocks for a time that grows with its size.
@@ -243,7 +238,6 @@ fn read_log(config: &Config, log: Log, mut state: InitialState) -> Result<Opened
             directories: Some(directory::read_directory_numbers(config)?),
             start_millis: runtime.wall_millis(),
             known_commit: log.known_commit,
-            claimants: log.claimants.clone(),
             has_lost_log: directory::has_lost_log(config)?,
         },
     };

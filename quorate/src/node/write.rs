@@ -1,7 +1,6 @@
 //! The writes of a node.
 
 use std::num::NonZeroU32;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
@@ -9,7 +8,6 @@ use super::{AnyNode, Node, RequestKey};
 use crate::admin::meter::Kind;
 use crate::codec::{self, EncodeError};
 use crate::error::WriteError;
-use crate::protocol::identity::Identity;
 use crate::protocol::relay::{Content, Relay};
 use crate::state::Caller;
 use crate::state::machine::Machine;
@@ -127,18 +125,10 @@ impl<S: Machine> Node<S> {
     }
 
     /// Encodes a command, and checks that it round-trips.
-    fn encode(&self, mut command: S::Command) -> Result<Encoded, WriteError> {
+    fn encode(&self, mut command: S::Command) -> Result<Bytes, WriteError> {
         S::fill_ids(&mut command, || self.any().random());
-        let needs_version_2 = S::is_version_2(&command);
-        let is_upgraded = self.any().progress().is_upgraded.load(Ordering::Relaxed);
-        let command = self.any().check_command(codec::encode_for_members(&command, is_upgraded))?;
-        Ok(Encoded { command, needs_version_2 })
+        self.any().check_command(codec::encode(&command))
     }
-}
-
-struct Encoded {
-    command: Bytes,
-    needs_version_2: bool,
 }
 
 impl AnyNode {
@@ -146,13 +136,10 @@ impl AnyNode {
     async fn write(
         &self,
         key: Option<RequestKey>,
-        encoded: Result<Encoded, WriteError>,
+        encoded: Result<Bytes, WriteError>,
     ) -> Result<Box<dyn AnyAnswer>, WriteError> {
         let written = async {
-            let Encoded { command, needs_version_2 } = encoded?;
-            if needs_version_2 {
-                self.raise_version().await?;
-            }
+            let command = encoded?;
             let open = move |relay: &mut Relay, now| match key {
                 Some(RequestKey { client, number }) => {
                     relay.write_once(now, client, number, command)
@@ -164,27 +151,8 @@ impl AnyNode {
         self.observe(Kind::Write, written).await
     }
 
-    /// Makes sure that the cluster has version 2. An upgraded cluster needs an entry for that.
-    async fn raise_version(&self) -> Result<(), WriteError> {
-        let progress = self.progress();
-        if progress.has_raised_version.load(Ordering::Relaxed)
-            || progress.identity.get().is_some_and(Identity::is_random)
-        {
-            return Ok(());
-        }
-        match self.change(Content::Version2).await {
-            Ok(()) => {
-                progress.has_raised_version.store(true, Ordering::Relaxed);
-                Ok(())
-            }
-            // The command of the caller was certainly not written.
-            Err(WriteError::Unknown) => Err(WriteError::NoLeader),
-            Err(error) => Err(error),
-        }
-    }
-
     fn check_command(&self, encoded: Result<Bytes, EncodeError>) -> Result<Bytes, WriteError> {
-        let mut encoded = match encoded {
+        let encoded = match encoded {
             Ok(encoded) => encoded,
             Err(error) => {
                 *self.command_error() = Some(error.to_string());
@@ -192,10 +160,6 @@ impl AnyNode {
             }
         };
         let max = self.max_command_bytes();
-        if encoded.len() > max {
-            // Release 0.1.1 has accepted the command, if it fits without its list.
-            encoded = encoded.slice(codec::somes_bytes(&encoded)..);
-        }
         if encoded.len() > max {
             return Err(WriteError::TooLarge { bytes: encoded.len(), max });
         }

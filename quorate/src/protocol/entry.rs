@@ -8,15 +8,14 @@
 //!                                132 restored      identity | u64 microseconds since 1970
 //!                                133 max_clients   key | u32, not 0
 //!                                134 batch         key | batch; the key only finds the caller
-//!                                135 version_2     key
+//!                                135 version_2     key; only read
 //!                                0 to 127          not written by a node of this crate
 //! key        u128 sender | u64 number | u64 oldest open number
 //! member     u64 node | u8 0 = removed, 1 = added, 2 = added as a read replica | address
 //! ```
 //!
 //! Integers are little-endian. An address is a `String` as in `quorate_core::Wire`. Changes of
-//! members have a key, because a late repeat would otherwise undo a later change. The forms from
-//! 132 on, and read replicas, belong to version 2.
+//! members have a key, because a late repeat would otherwise undo a later change.
 
 use std::num::NonZeroU32;
 
@@ -41,7 +40,7 @@ pub(crate) enum Entry {
     MaxClients(Key, NonZeroU32),
     /// Commands of a remote client.
     Batch(Key, Batch),
-    /// Raises the cluster version, before a command that older nodes cannot read.
+    /// Has no effect. Only logs of release 0.1 have this entry.
     Version2(Key),
     /// An entry of an older binary, which `StateMachine::migrate_command` reads.
     Foreign(Bytes),
@@ -85,17 +84,6 @@ impl Entry {
             | Self::Batch(key, _)
             | Self::Version2(key) => Some(*key),
             Self::Cluster(_) | Self::Restored { .. } | Self::Foreign(_) => None,
-        }
-    }
-
-    /// Returns whether a node of release 0.1.0 would stop at this entry.
-    pub(crate) const fn needs_version_2(&self) -> bool {
-        match self {
-            Self::Member(_, member) => member.is_reader,
-            Self::Restored { .. } | Self::MaxClients(..) | Self::Batch(..) | Self::Version2(_) => {
-                true
-            }
-            Self::Write(..) | Self::Cluster(_) | Self::Foreign(_) => false,
         }
     }
 }

@@ -7,8 +7,8 @@
 //! members     varint count | member as in an entry, ..
 //! ```
 //!
-//! Version 1 is written as long as it loses nothing, so that older nodes can read it. The label is
-//! a snapshot of index 0 that has only a header of version 2. Its writer is the owner of the log.
+//! Version 1 is only read. The label is a snapshot of index 0 that has only a header. Its writer is
+//! the owner of the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,8 +30,6 @@ pub(crate) struct Header {
     pub(crate) members: BTreeMap<NodeId, Member>,
     /// The number of clients of `write_once` that the cluster remembers.
     pub(crate) max_clients: u32,
-    /// Whether the snapshot has version 2, also if the header alone would not need it.
-    pub(crate) is_version_2: bool,
 }
 
 /// The facts that a node stores although they are no part of the replicated state.
@@ -49,18 +47,13 @@ impl Label {
     }
 
     pub(crate) const fn into_header(self) -> Header {
-        Header {
-            label: self,
-            members: BTreeMap::new(),
-            max_clients: DEFAULT_MAX_CLIENTS,
-            is_version_2: true,
-        }
+        Header { label: self, members: BTreeMap::new(), max_clients: DEFAULT_MAX_CLIENTS }
     }
 
     /// Returns the first record of the log of `node`.
     pub(crate) fn into_record(self, node: NodeId) -> Record {
         let mut data = BytesMut::new();
-        self.into_header().encode_version_2(&mut data);
+        self.into_header().encode(&mut data);
         let meta =
             SnapshotMeta { last: LogId::default(), membership: Arc::default(), writer: node };
         Record::SnapshotChunk { meta, offset: 0, data: data.freeze(), last: true }
@@ -69,16 +62,19 @@ impl Label {
 
 impl Header {
     pub(crate) fn encode(&self, out: &mut BytesMut) {
-        let has_new_fields =
-            self.label.identity.is_random() || self.max_clients != DEFAULT_MAX_CLIENTS;
-        if self.is_version_2 || has_new_fields {
-            self.encode_version_2(out);
-            return;
-        }
         out.extend_from_slice(MAGIC);
-        out.put_u8(1);
-        out.put_u64_le(self.label.identity.id);
-        self.encode_members(out);
+        out.put_u8(2);
+        self.label.identity.encode(out);
+        varint::put(self.max_clients.into(), out);
+        varint::put(self.label.addresses.len() as u64, out);
+        for (node, address) in &self.label.addresses {
+            out.put_u64_le(node.0);
+            address.encode(out);
+        }
+        varint::put(self.members.len() as u64, out);
+        for member in self.members.values() {
+            member.encode(out);
+        }
     }
 
     /// Returns `None` if the snapshot is from a program that did not use this crate.
@@ -106,27 +102,7 @@ impl Header {
             let member = Member::decode(input)?;
             members.insert(member.node, member);
         }
-        Ok(Some(Self { label, members, max_clients, is_version_2: version == 2 }))
-    }
-
-    fn encode_version_2(&self, out: &mut BytesMut) {
-        out.extend_from_slice(MAGIC);
-        out.put_u8(2);
-        self.label.identity.encode(out);
-        varint::put(self.max_clients.into(), out);
-        varint::put(self.label.addresses.len() as u64, out);
-        for (node, address) in &self.label.addresses {
-            out.put_u64_le(node.0);
-            address.encode(out);
-        }
-        self.encode_members(out);
-    }
-
-    fn encode_members(&self, out: &mut BytesMut) {
-        varint::put(self.members.len() as u64, out);
-        for member in self.members.values() {
-            member.encode(out);
-        }
+        Ok(Some(Self { label, members, max_clients }))
     }
 }
 

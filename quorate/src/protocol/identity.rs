@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The identity after a restore without force is *tentative*: the low 16 bits of its id are those
-//! of its first former id, inverted. The mark thereby reaches every member, in released formats.
+//! of its first former id, inverted. The mark thereby reaches every member.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire, varint};
@@ -62,7 +62,7 @@ impl Identity {
         self.former.first().is_some_and(|former| has_tentative_mark(self.id, *former))
     }
 
-    /// Returns whether the identity is random. All members then read version 2 of the formats.
+    /// Returns whether the identity is random.
     pub(crate) const fn is_random(&self) -> bool {
         self.revision > 0
     }

@@ -22,7 +22,6 @@
 //! | `announcements` | tell followers about commits |
 //! | `members`, `transfer` | change the membership, and transfer the leadership |
 //! | `working` | measure the time during which the cluster can commit |
-//! | `version`, `somes` | keep new formats away from nodes that cannot read them |
 //! | `saving`, `unwritten` | write snapshots |
 //! | `copies` | commit a state on disk, and run its snapshot transfers |
 //! | `checks`, `skips` | compare states, and skip a command that panics |
@@ -46,12 +45,10 @@ mod reads;
 mod rivals;
 mod saving;
 mod skips;
-mod somes;
 mod start;
 mod stored;
 mod transfer;
 mod unwritten;
-mod version;
 mod vetting;
 mod working;
 
@@ -96,7 +93,6 @@ pub use output::{Delivery, Event};
 pub(crate) use probes::PROBES_IN_TIMEOUT;
 pub(crate) use rivals::Rival;
 pub use saving::has_entries;
-pub(crate) use somes::Support;
 pub use start::{Limits, Notes};
 pub(crate) use start::{NO_LOG, Setup, restore};
 pub use unwritten::Unwritten;
@@ -111,7 +107,6 @@ pub(crate) use working::STALL_WARNING;
 ///   that directory. They then ignore its earlier directories.
 /// - A node stops rather than replace an entry that it knows to be committed.
 /// - A node reports a cluster identity only once it is durable, and only a recovery changes it.
-/// - Format version 2 is written only if all members can read it.
 #[derive(Clone, Debug)]
 pub struct Relay {
     config: Config,
@@ -169,10 +164,6 @@ pub struct Relay {
     is_restore_unconfirmed: bool,
     /// Backpressure: whether the queue to the state is full.
     is_state_busy: bool,
-    /// Whether all members read version 2 of the formats.
-    is_upgraded: bool,
-    /// The peers that were known to read format version 3 before this start.
-    known_in_version_3: Vec<NodeId>,
     is_disk_full: bool,
     stopping: Stopping,
     /// When the next tick is due.
@@ -339,7 +330,6 @@ impl Relay {
         self.check_first_election();
         self.check_doubt();
         self.check_removal();
-        self.check_upgrade();
         self.vet_all();
         self.check_states();
         self.check_skip();
@@ -386,7 +376,7 @@ impl Relay {
     fn handle_raft_output(&mut self, output: raft::Output) {
         match output {
             Output::Send { to, message } => {
-                self.send(to, Body::Raft { directory: self.directory_shown_to(to), message });
+                self.send(to, Body::Raft { directory: self.own_directory(), message });
             }
             // Raft's write id is replaced, because this core also writes records of its own.
             Output::Persist { record, .. } => self.persist(record),
@@ -514,7 +504,9 @@ impl Protocol for Relay {
         match body {
             // Probes are accepted from any cluster, so that the status can report a mismatch.
             Body::Probe { number } => self.handle_probe(from, number),
-            Body::ProbeReply(reply) => self.handle_probe_reply(from, cluster, *reply),
+            Body::ProbeReply(reply) => self.handle_probe_reply(from, *reply),
+            // Only a transport without our hello lets such a message through.
+            Body::OfRelease01 => self.refuse_old_release(from),
             // A `Trial` is a compatibility check: a peer that runs another version asks whether
             // this node can read a command. That changes nothing, so even an empty node answers.
             Body::Trial { .. } | Body::TrialReply { .. } if is_foreign => {

@@ -171,8 +171,8 @@ impl Requests {
         }
     }
 
-    /// Returns whether a node of release 0.1.0 would refuse the table.
-    pub(crate) const fn needs_version_2(&self) -> bool {
+    /// Returns whether the stored table ends with the floor, which only remote clients raise.
+    const fn stores_floor(&self) -> bool {
         self.counts[Group::Remote as usize] > 0
     }
 
@@ -355,7 +355,7 @@ impl Wire for Requests {
                 }
             }
         }
-        if self.needs_version_2() {
+        if self.stores_floor() {
             varint::put(self.floor.0, out);
         }
     }
@@ -402,7 +402,7 @@ impl Wire for Requests {
                 return Err(DecodeError::Mismatch { field: "uniqueness of the senders" });
             }
         }
-        if requests.needs_version_2() {
+        if requests.stores_floor() {
             requests.floor = Index(varint::take("floor", input)?);
         }
         Ok(requests)

@@ -6,7 +6,6 @@
 //! | member | empty | if this node has dialed, so that a stranger cannot take the id of a member |
 //! | empty | member | if the member has dialed, and a dial of this node has found its cluster |
 //! | empty | empty | unless their cluster names differ |
-//! | any | older version | unless the identity is random |
 //!
 //! An empty node without other peers cannot dial, and accepts any cluster that its name allows.
 //!
@@ -81,28 +80,20 @@ impl State {
         _ = self.contacts.try_send(contact);
     }
 
-    /// Returns why a peer without an identity is refused. Its credentials are `None` if it runs an
-    /// older version.
-    fn refusal(&self, theirs: Option<&Credentials>, is_dialed: bool) -> Option<Reason> {
-        match (&self.own, theirs) {
-            // An older version cannot store a random identity.
-            (Credentials::Member(own), None) if own.is_random() => Some(Reason::OldVersion),
+    /// Returns why an empty peer is refused. `name` is the cluster name in its configuration.
+    fn refusal_of_empty(&self, name: Option<u64>, is_dialed: bool) -> Option<Reason> {
+        match &self.own {
             // The empty peer is configured for a cluster with another name.
-            (Credentials::Member(own), Some(Credentials::Empty { name }))
-                if !own.is_allowed_by(*name) =>
-            {
-                Some(Reason::OtherName { name: *name })
+            Credentials::Member(own) if !own.is_allowed_by(name) => {
+                Some(Reason::OtherName { name })
             }
             // Any empty node can claim the id of a member. Only its address proves it.
-            (Credentials::Member(_), Some(Credentials::Empty { .. })) if !is_dialed => {
-                Some(Reason::EmptyCaller)
-            }
+            Credentials::Member(_) if !is_dialed => Some(Reason::EmptyCaller),
             // Both nodes are empty, and have different cluster names.
-            (
-                Credentials::Empty { name: Some(own) },
-                Some(Credentials::Empty { name: Some(name) }),
-            ) if name != own => Some(Reason::OtherName { name: Some(*name) }),
-            _ => None,
+            Credentials::Empty { name: own } if own.is_some() && name.is_some() && *own != name => {
+                Some(Reason::OtherName { name })
+            }
+            Credentials::Member(_) | Credentials::Empty { .. } => None,
         }
     }
 }
@@ -122,21 +113,19 @@ impl Gate for IdentityGate {
         out.freeze()
     }
 
-    fn admits(&self, node: NodeId, mut credentials: Option<Bytes>, is_dialed: bool) -> bool {
-        let theirs = match &mut credentials {
-            // Later versions may append further bytes.
-            Some(bytes) => match Credentials::decode(bytes) {
-                Ok(theirs) => Some(theirs),
-                Err(_) => return false,
-            },
-            None => None,
-        };
+    fn admits(&self, node: NodeId, credentials: Option<Bytes>, is_dialed: bool) -> bool {
+        // Later versions may append further bytes.
+        let mut rest = credentials.unwrap_or_default();
+        let Ok(theirs) = Credentials::decode(&mut rest) else { return false };
+
         let mut state = self.state();
-        let Some(Credentials::Member(identity)) = theirs else {
-            // The peer is empty, or runs an older version.
-            let Some(reason) = state.refusal(theirs.as_ref(), is_dialed) else { return true };
-            state.report(Contact::Refused { node, is_dialed, reason });
-            return false;
+        let identity = match theirs {
+            Credentials::Member(identity) => identity,
+            Credentials::Empty { name } => {
+                let Some(reason) = state.refusal_of_empty(name, is_dialed) else { return true };
+                state.report(Contact::Refused { node, is_dialed, reason });
+                return false;
+            }
         };
         let is_admitted = match state.own {
             // Both nodes are members: they need the same identity.
@@ -155,7 +144,7 @@ impl Gate for IdentityGate {
             }
         };
 
-        let claims_this_node = credentials.is_some_and(|members| lists(members, self.node));
+        let claims_this_node = lists(rest, self.node);
         state.report(Contact::Cluster(Rival { node, is_dialed, identity, claims_this_node }));
         is_admitted
     }

@@ -4,7 +4,7 @@ mod authorizer;
 mod backend;
 mod port;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use quorate_consensus::Index;
 use quorate_core::Wire as _;
 use quorate_transport::rpc;
@@ -14,8 +14,8 @@ use serde::de::DeserializeOwned;
 use crate::admin::health::{Health, LIVE_WITHIN, LOCAL_WORK_WITHIN, STATUS_WITHIN, read_timeout};
 use crate::admin::status::{PeerProblem, Reason, Status};
 use crate::client::ClientError;
-use crate::codec::{self, Prefixes};
-use crate::protocol::calls::{ANSWER_BYTES_MAX, Answer, Call, Operation, REPLY_STATUS, Reply};
+use crate::codec;
+use crate::protocol::calls::{ANSWER_BYTES_MAX, Answer, REPLY_STATUS, Reply};
 use crate::protocol::relay::{COPY_WARNING, STALL_WARNING};
 
 pub(crate) use authorizer::Authorizer;
@@ -33,8 +33,6 @@ impl<B: Backend> ClientService<'_, B> {
         let identity = || progress.identity.get().map(|identity| identity.id);
 
         let call = backend.authorizer().check(&request, identity(), |batch| backend.admit(batch));
-        // A chunk of a backup may begin like a list of the codec.
-        let has_values = !matches!(call, Ok(Call { operation: Operation::BackupPiece { .. }, .. }));
         let result = match call {
             Ok(call) => {
                 #[cfg(feature = "tracing")]
@@ -49,9 +47,7 @@ impl<B: Backend> ClientService<'_, B> {
 
         let cluster = identity().unwrap_or(0);
         // A sharded node names no leader, so its clients spread over the nodes.
-        let mut reply = Reply { node, cluster, leader: progress.leader(), result };
-        let lists = if B::MOVES_LISTS && has_values { reply.take_lists() } else { Bytes::new() };
-        response_with(&reply, &lists)
+        response(&Reply { node, cluster, leader: progress.leader(), result })
     }
 
     pub(crate) async fn health(self) -> Health {
@@ -118,13 +114,8 @@ fn problem_in(status: &Status) -> Option<String> {
 }
 
 fn response(reply: &Reply) -> rpc::Response {
-    response_with(reply, &[])
-}
-
-fn response_with(reply: &Reply, lists: &[u8]) -> rpc::Response {
     let mut body = BytesMut::new();
     reply.encode(&mut body);
-    body.extend_from_slice(lists);
     rpc::Response { status: REPLY_STATUS, body: body.freeze() }
 }
 
@@ -133,8 +124,8 @@ pub(crate) fn value_of<T: Serialize + DeserializeOwned>(
     index: Index,
     answer: &T,
 ) -> Result<Answer, ClientError> {
-    let value = codec::encode_command(answer, Prefixes::WithSomes).map_err(|error| {
-        ClientError::Refused { reason: format!("the answer cannot be written: {error}") }
+    let value = codec::encode(answer).map_err(|error| ClientError::Refused {
+        reason: format!("the answer cannot be written: {error}"),
     })?;
     if value.len() > ANSWER_BYTES_MAX {
         return Err(ClientError::TooLarge { bytes: value.len(), max: ANSWER_BYTES_MAX });

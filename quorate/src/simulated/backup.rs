@@ -10,7 +10,7 @@ use quorate_core::Instant;
 use super::{Application, Relay};
 use crate::ClusterId;
 use crate::admin::backup::{BackupError, BackupInfo, Pieces, restored_records};
-use crate::codec::{Form, Prefixes, Spool};
+use crate::codec::{Form, Spool};
 use crate::config::Config;
 use crate::error::ReadError;
 use crate::protocol::header::Label;
@@ -36,7 +36,7 @@ impl<S: Machine> Application<S> {
             let identity = progress.identity.get().cloned().ok_or(ReadError::NoLeader)?;
             let cluster = identity.id;
             let label = Label::of(identity);
-            let encoding = Encoding { label, form: Form::default(), prefixes: Prefixes::WithSomes };
+            let encoding = Encoding { label, form: Form::default() };
             let snapshot = view.keeper.backup(view.current, encoding)(Spool::default())
                 .expect("the state reads back");
             let bytes = snapshot.file_bytes();

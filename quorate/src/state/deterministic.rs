@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use quorate_consensus::Index;
 use quorate_core::Wire as _;
 
-use crate::codec::{self, Prefixes};
+use crate::codec;
 use crate::protocol::entry::Entry;
 use crate::protocol::requests::{Group, Key, Request};
 use crate::state::follow::Followers;
@@ -57,7 +57,7 @@ pub fn assert_deterministic<S: StateMachine>(commands: impl IntoIterator<Item = 
         let fail = |what: &str, why: &dyn std::error::Error| -> ! {
             panic!("command {number}: {what}: {why}")
         };
-        let written = codec::encode_command(&command, Prefixes::WithSomes)
+        let written = codec::encode(&command)
             .unwrap_or_else(|error| fail("the command does not round-trip through serde", &error));
         let request = Request { group: Group::Node, sender: 0, number };
         let key = Key { request, oldest: number };

@@ -107,7 +107,7 @@ impl<S: StateMachine> Keeper for InMemory<S> {
 
     fn fingerprint(&self, state: &dyn AnyState) -> Job<Option<u64>> {
         let state = state.get::<S>().clone();
-        Box::new(move || codec::fingerprint(&state))
+        Box::new(move || codec::state_fingerprint(&state))
     }
 
     fn backup(&self, current: &Current, encoding: Encoding) -> EncodeJob<Content> {

@@ -10,7 +10,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use either::Machine;
-pub(crate) use either::StateOf;
 pub use keyed::KeyError;
 
 /// A state that every node holds, and that changes by commands.
@@ -32,9 +31,8 @@ pub use keyed::KeyError;
 /// Serde cannot read `u128` inside `tag`, `untagged` or `flatten`, and drops the scope of an IPv6
 /// address.
 ///
-/// `Some(None)`, `Some(())` and `Some(Value::Null)` are preserved, at four bytes each. They become
-/// `None` while a member runs 0.1.1, while a voter whose version this node has never seen is down,
-/// and in a command that would otherwise be too large.
+/// `Some(None)`, `Some(())` and `Some(Value::Null)` are preserved, at four bytes each. A field that
+/// holds `Some` of an empty value, such as `Some(0)`, takes four more bytes.
 ///
 /// A directory does not record the type of its state. If you start an unrelated program on it, that
 /// program may log a write before it reaches an unreadable command and stops.
@@ -56,7 +54,9 @@ pub use keyed::KeyError;
 /// [`NotUpgraded`](crate::WriteError::NotUpgraded) until all nodes can read it. A new field counts
 /// as unused while it has its default, provided that the default is `None`, `false`, zero or empty.
 /// Members that do not answer are not checked, because restarting the last old node would otherwise
-/// stop all writes.
+/// stop all writes. Such a member, or one that is rolled back, stops as
+/// [`Unreadable`](crate::StopError::Unreadable) at the first command that uses a new field. Every
+/// `Some` counts as a use, also `Some(0)`.
 ///
 /// # Examples
 ///
@@ -121,18 +121,6 @@ pub trait StateMachine: Clone + Default + Serialize + DeserializeOwned + Send + 
     /// The default does nothing.
     fn after_restore(&mut self, time: SystemTime) {
         _ = time;
-    }
-
-    /// Returns whether the members that run version 0.1.0 of this crate cannot read `command`. The
-    /// default is `false`.
-    ///
-    /// Members of 0.1.0 cannot run compatibility checks, so such a command is refused as
-    /// [`NotUpgraded`](crate::WriteError::NotUpgraded) until all members have reported a newer
-    /// version. The cluster version then rises to 2, which rules out a downgrade to 0.1.0.
-    #[must_use]
-    fn needs_version_2(command: &Self::Command) -> bool {
-        _ = command;
-        false
     }
 
     /// Puts random ids into a command, at its writer. Ids from the state would repeat in a cluster

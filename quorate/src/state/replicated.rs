@@ -17,7 +17,7 @@ use quorate_consensus::Index;
 use quorate_core::{DecodeError, NodeId, Wire as _};
 use thiserror::Error;
 
-use crate::codec::{self, EncodeError, Form, Prefixes, Spool};
+use crate::codec::{self, EncodeError, Form, Spool};
 use crate::protocol::batch::{Batch, BatchAnswers};
 use crate::protocol::entry::{Entry, Member};
 use crate::protocol::header::{Header, Label};
@@ -33,11 +33,6 @@ pub(crate) struct Replicated {
     requests: Requests,
     /// The nodes that were added or removed since the cluster was bootstrapped.
     pub(crate) members: BTreeMap<NodeId, Member>,
-    /// Whether the state may have parts that older nodes cannot read.
-    is_version_2: bool,
-    /// Whether a command or a snapshot has had a value such as `Some(None)`. Snapshots must then
-    /// keep such values, even if an old member appears.
-    has_somes: bool,
     /// The last entry that was skipped. Only a store keeps it.
     pub(crate) skipped: Index,
 }
@@ -70,7 +65,6 @@ pub(crate) enum Outcome {
 pub struct Encoding {
     pub(crate) label: Label,
     pub(crate) form: Form,
-    pub(crate) prefixes: Prefixes,
 }
 
 /// Why an entry or a snapshot cannot be read. The node must stop: skipping it would make its state
@@ -99,8 +93,6 @@ impl Replicated {
             state,
             requests: Requests::default(),
             members: BTreeMap::new(),
-            is_version_2: false,
-            has_somes: false,
             skipped: Index::ZERO,
         }
     }
@@ -110,9 +102,9 @@ impl Replicated {
         header: Header,
         mut requests: Requests,
     ) -> Self {
-        let Header { members, max_clients, is_version_2, .. } = header;
+        let Header { members, max_clients, .. } = header;
         requests.max_clients = max_clients;
-        Self { state, requests, members, is_version_2, has_somes: false, skipped: Index::ZERO }
+        Self { state, requests, members, skipped: Index::ZERO }
     }
 
     /// Applies the data of the entry `index`, and shows its commands to the `followers`.
@@ -153,11 +145,8 @@ impl Replicated {
                 }
                 Ok(Effect::Set(key.request))
             }
-            // A repeat has no effect, so the deduplication table is not needed.
-            Entry::Version2(key) => {
-                self.is_version_2 = true;
-                Ok(Effect::Set(key.request))
-            }
+            // Release 0.1 has raised the version of the cluster with this entry.
+            Entry::Version2(_) => Ok(Effect::None),
             // The core handles this entry.
             Entry::Cluster(_) => Ok(Effect::None),
             Entry::Restored { micros, .. } => {
@@ -225,10 +214,7 @@ impl Replicated {
     }
 
     pub(crate) fn header(&self, label: Label) -> Header {
-        let Self { requests, members, is_version_2, .. } = self;
-        let is_version_2 =
-            *is_version_2 || requests.needs_version_2() || members.values().any(|it| it.is_reader);
-        Header { label, members: members.clone(), max_clients: requests.max_clients, is_version_2 }
+        Header { label, members: self.members.clone(), max_clients: self.requests.max_clients }
     }
 
     /// Appends the header and the requests.
@@ -303,7 +289,6 @@ impl Replicated {
         followers: &mut Followers,
     ) -> Result<(Box<dyn AnyAnswer>, Option<Bytes>), Unreadable> {
         let answer = self.state.apply(command)?;
-        self.has_somes |= codec::has_somes(command);
         let stored = answer.encode();
         if !followers.is_empty() {
             let answer_bytes = stored.as_ref().map_or(0, Bytes::len);
@@ -331,15 +316,14 @@ impl Replicated {
         encoding: Encoding,
         mut out: Spool,
     ) -> Result<Spool, EncodeError> {
-        let Encoding { label, form, prefixes } = encoding;
-        let prefixes = if self.has_somes { Prefixes::WithSomes } else { prefixes };
+        let Encoding { label, form } = encoding;
         let mut tables = BytesMut::new();
         self.encode_tables(label, &mut tables);
         out.push(&tables);
         drop(tables);
         drop(self.requests);
         let state: S = erased::downcast(self.state.into_value());
-        codec::encode_state(state, form, prefixes, out)
+        codec::encode_state(state, form, out)
     }
 
     /// Decodes a snapshot.
@@ -351,19 +335,18 @@ impl Replicated {
             drop(snapshot);
             return S::migrate_state(&bytes).map(Self::in_memory).ok_or(Unreadable::Foreign);
         };
-        let has_somes = codec::has_somes(&snapshot.read_at(state_offset, FIRST_READ_BYTES)?);
         let state = codec::decode_spooled_state(snapshot, state_offset, S::migrate_state)?;
-        Ok(Self { has_somes, ..Self::from_parts(erased::state::<S>(state), header, requests) })
+        Ok(Self::from_parts(erased::state::<S>(state), header, requests))
     }
 
     /// Encodes a snapshot in the first form that round-trips. For tests.
     pub(crate) fn encode_in_any_form<S: StateMachine>(&self) -> Result<Bytes, EncodeError> {
         let label = Label::of(Identity::draw(1, None));
-        let mut encoding = Encoding { label, form: Form::default(), prefixes: Prefixes::WithSomes };
+        let mut encoding = Encoding { label, form: Form::default() };
         loop {
             match self.duplicate::<S>().encode::<S>(encoding.clone(), Spool::default()) {
                 Ok(spool) => return Ok(spool.read_at(0, usize::MAX).expect("it has no file")),
-                Err(error) => encoding.form = encoding.form.next(encoding.prefixes).ok_or(error)?,
+                Err(error) => encoding.form = encoding.form.next().ok_or(error)?,
             }
         }
     }

@@ -196,7 +196,7 @@ pub fn message_of(panic: &(dyn Any + Send)) -> String {
 }
 
 pub(crate) const LOOKS_EMPTY: &str =
-    "it would ignore a new field that looks empty and is not the default, such as `Some(0)`";
+    "it would ignore a new field that looks empty and is not the default";
 
 /// The length of the longest reason for a refusal, in characters.
 const REASON_MAX: usize = 1024;

@@ -24,7 +24,7 @@ pub(super) fn open_log(disk: Disk, seed: u64) -> Result<RaftStore<Disk>, quorate
     Ok(RaftStore::inline_marked(disk, log)?.0)
 }
 
-/// Returns `None` if a fault has corrupted the file. The node then acts as an older version does.
+/// Returns `None` if a fault has corrupted the file. The node then has no numbers.
 pub(super) fn read_numbers(disk: &Disk) -> Option<DirectoryNumbers> {
     match disk.content(FILE) {
         Some(bytes) => DirectoryNumbers::from_file(&bytes).ok(),

@@ -93,9 +93,6 @@ impl StateCursor {
                 Err(ClientError::Full) if config.runtime().now() < deadline => {
                     config.runtime().sleep(config.heartbeat_interval).await;
                 }
-                Err(ClientError::UnknownQuery { .. }) => {
-                    return Err(refused("a node is too old for backups: finish the upgrade"));
-                }
                 answer => return read_answer(answer?),
             }
         }
@@ -221,7 +218,7 @@ fn refused(reason: &str) -> ClientError {
     ClientError::Refused { reason: reason.to_owned() }
 }
 
-/// The name of the query. A node of 0.1.1 answers that it does not know it.
+/// The name of the query.
 pub(crate) const PAGE_QUERY: &str = "quorate-shards backup 1";
 
 /// Each attempt makes the backup longer by a part of the key.

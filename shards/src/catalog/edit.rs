@@ -47,6 +47,7 @@ pub(crate) enum Edit {
     Report {
         descriptor: Descriptor,
     },
+    /// Only logs of release 0.1 have this edit. Replicas that have applied it have its row.
     UseVersion2,
     /// Merges the right neighbor of `target` into it.
     Merge {
@@ -69,7 +70,6 @@ impl Catalog {
             Edit::Abort { start, epoch } => self.abort_move(start, *epoch),
             Edit::Split { epoch, key } => self.begin_split(key, *epoch),
             Edit::Report { descriptor } => self.end_operation(descriptor),
-            Edit::UseVersion2 if self.has_version_2 => None,
             Edit::UseVersion2 => Some(vec![Row::Version2]),
             Edit::Merge { target, source_epoch } => self.begin_merge(target, *source_epoch),
         }
@@ -172,9 +172,6 @@ impl Catalog {
     fn begin_merge(&self, target: &MergeTarget, source_epoch: u64) -> Option<Vec<Row>> {
         let left = self.idle_range(&target.start, target.epoch)?;
         let right = self.idle_range(left.keys.end.as_ref()?, source_epoch)?;
-        if !self.has_version_2 {
-            return None;
-        }
         Some(vec![
             Row::range(left.clone(), Some(Operation::Absorb)),
             Row::range(right.clone(), Some(Operation::Freeze { target: target.clone() })),

@@ -17,7 +17,7 @@ use crate::command::{Command, SpanCommand, Write};
 /// ```
 ///
 /// `Check` is written as a `Split` of the epoch 0, with `skip_count` as its key. No range has that
-/// epoch, so release 0.1.1 passes over the entry, and a check does not prevent a rollback.
+/// epoch.
 impl Form for Command {
     fn write(&self, out: &mut BytesMut) {
         match self {

@@ -7,32 +7,27 @@ use super::Form;
 use crate::message::{Body, Hello, Message, Note, Order};
 
 /// ```text
-/// body: Body | cluster: u64 | number: u32 | time: u64 | (version - 1) * 2^32 + leads: u64
-/// | program: u64
+/// body: Body | cluster: u64 | number: u32 | time: u64 | leads: u32 | program: u64
 /// ```
-///
-/// Release 0.1.1 takes the sum for the number of leaders, and only uses it to balance them.
 impl Form for Message {
     fn write(&self, out: &mut BytesMut) {
         self.body.write(out);
         self.cluster.write(out);
         self.number.write(out);
         self.time.write(out);
-        (u64::from(self.version - 1) << 32 | u64::from(self.leads)).write(out);
+        self.leads.write(out);
         self.program.write(out);
     }
 
-    #[expect(clippy::cast_possible_truncation, reason = "the cast takes the lower half")]
     fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let body = Body::read(input)?;
-        let cluster = u64::read(input)?;
-        let number = u32::read(input)?;
-        let time = u64::read(input)?;
-        let sum = u64::read(input)?;
-        let program = u64::read(input)?;
-
-        let version = ((sum >> 32) as u32).saturating_add(1);
-        Ok(Self { body, cluster, number, time, leads: sum as u32, version, program })
+        Ok(Self {
+            body: Body::read(input)?,
+            cluster: u64::read(input)?,
+            number: u32::read(input)?,
+            time: u64::read(input)?,
+            leads: u32::read(input)?,
+            program: u64::read(input)?,
+        })
     }
 }
 

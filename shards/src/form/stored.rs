@@ -301,7 +301,7 @@ impl Form for Birth {
     }
 }
 
-/// The *extension* has the fields that release 0.1.1 lacks.
+/// The *extension* has the fields that are stored under a key of their own.
 ///
 /// ```text
 /// merge: Option<MergeState> | halt: Option<Halt> | skips: Vec<Skip> | copied_until: Position

@@ -155,15 +155,7 @@ fn layouts_keep_their_format_and_their_places() {
 
 #[test]
 fn frames_keep_their_format() {
-    let frame = |body| Message {
-        body,
-        cluster: 90,
-        number: 3,
-        time: 100,
-        leads: 7,
-        version: 1,
-        program: 5,
-    };
+    let frame = |body| Message { body, cluster: 90, number: 3, time: 100, leads: 7, program: 5 };
     let notes = Body::Notes { notes: vec![Note::FindRoute { key: "k".into() }] };
     check(&frame(notes), &[&[2, 1, 7, 1, b'k'], &[90, 3, 100, 7, 5]]);
 

@@ -48,9 +48,7 @@ impl Node {
             match self.inspect(move |relay| relay.finished_survey(first_round)).await? {
                 Ok(survey) => return Ok(survey),
                 Err(node) if self.runtime().now() >= deadline => {
-                    let reason = format!(
-                        "n{node} runs, but lists no replicas: upgrade it, or check its link"
-                    );
+                    let reason = format!("n{node} runs, but lists no replicas: check its link");
                     return Err(ClientError::Refused { reason });
                 }
                 // The request may be lost, or the node has only just started.

@@ -26,6 +26,8 @@ use crate::form::Form;
 use crate::layout::KEY_BYTES_MAX;
 use crate::relay::Relay;
 use crate::request::{Extent, Read};
+#[cfg(feature = "transactions")]
+use crate::transactions::protocol::RangeCommand;
 
 #[derive(Clone)]
 pub(crate) struct Remote(pub(crate) Arc<Node>);
@@ -98,7 +100,7 @@ impl Remote {
     }
 
     /// Returns a page of the catalog. After a merge, `key` may lie inside its first range, which
-    /// is then cut, because clients of release 0.1.1 append the pages.
+    /// is then cut, so that the pages do not overlap.
     async fn ranges_at(&self, key: Bytes) -> Result<Bytes, ClientError> {
         let catalog = self.0.inspect(|relay| relay.catalog.clone()).await?;
         let mut page = Vec::from_iter(catalog.ranges_at(&key).take(PAGE_RANGES).map(Listing::info));
@@ -113,7 +115,7 @@ impl Ranges for Remote {
     fn admit(&self, command: &Bytes) -> Result<(), ClientError> {
         let command = self.unpack(command)?.command;
         #[cfg(feature = "transactions")]
-        if self.0.admits_range_command(&command) {
+        if self.0.setup.layout.has_transactions && RangeCommand::is_valid(&command) {
             return Ok(());
         }
         (self.0.admit)(&command, self.0.setup.config.node)
@@ -180,8 +182,6 @@ impl Ranges for Remote {
             return self.0.administer(request).await;
         }
 
-        #[cfg(feature = "transactions")]
-        let name = self.0.admit_query(name)?;
         let decoded = Form::from_bytes(query).ok().filter(|_| name == QUERY_NAME);
         let (key, read): (Bytes, Read) = decoded.ok_or_else(other_client)?;
         self.check_joined().await?;

@@ -57,13 +57,11 @@ pub(crate) async fn start<S: Machine>(
     let (works, inbox) = worker::queue(&setup.config);
     let (end, ended) = oneshot::channel();
     let open = Arc::default();
-    let has_version_2 = Arc::default();
     let (skip_notes, notes) = mpsc::channel(0);
     let dispatcher = Dispatcher {
         works,
         callers: BTreeMap::new(),
         open: Arc::clone(&open),
-        has_version_2: Arc::clone(&has_version_2),
         skip_notes,
         resources: Arc::clone(&resources),
         end: Some(end),
@@ -91,7 +89,6 @@ pub(crate) async fn start<S: Machine>(
         torn_bytes,
         admit: internal::admit_command::<S>,
         open,
-        has_version_2,
         slow_writes: Mutex::default(),
     };
     // The log locks the directory, so it closes last.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::ClientError;
 use quorate::internal::Ticket;
-use quorate_codec::node::{has_somes, somes_bytes};
 use quorate_core::{Instant, SplitMix64};
 
 use super::trials::Trial;
@@ -229,7 +228,7 @@ impl Relay {
 
         open.was_sent = true;
         open.attempt = Some(Attempt { node: target, ends_at: self.now + open.patience });
-        let id = if self.versions.are_all_new { id | Requester::KEEPS_SOMES } else { id };
+        let id = id | Requester::KEEPS_SOMES;
         self.send(
             target,
             Note::Request { id, key: open.key.clone(), request: open.request.clone() },
@@ -256,19 +255,11 @@ impl Relay {
 
     /// Returns whether the other binaries are known to read the request.
     fn passes_trial(&mut self, id: u64, open: &mut Open) -> bool {
-        let Request::Write { command, .. } = &mut open.request else { return true };
+        let Request::Write { command, .. } = &open.request else { return true };
         if open.was_sent || command.starts_with(SPAN_PREFIX) {
             return true;
         }
-        if !self.continue_trial(id, &open.key, command, &mut open.trial) {
-            return false;
-        }
-
-        // As for a `Node`, all members read `Some(None)` as `None` while one runs release 0.1.1.
-        if has_somes(command) && !self.use_version_2() && !self.versions.are_all_new {
-            *command = command.slice(somes_bytes(command)..);
-        }
-        true
+        self.continue_trial(id, &open.key, command, &mut open.trial)
     }
 }
 

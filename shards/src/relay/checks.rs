@@ -159,9 +159,7 @@ impl Relay {
         let mut running = self.other_members(number);
         running.retain(|member| self.is_running(*member));
         let takes_part = |member: &ReplicaId| {
-            self.is_new(member.node)
-                && !self.has_other_program(member.node)
-                && self.is_healthy(*member, &lags)
+            !self.has_other_program(member.node) && self.is_healthy(*member, &lags)
         };
         self.is_current_leader(number) && !running.is_empty() && running.iter().all(takes_part)
     }

@@ -86,8 +86,7 @@ impl Relay {
             CopyMessage::Request(request) => {
                 let export = Export { replica: number, receiver: from, asked_at: self.now };
                 exports.insert(request.copy, export);
-                let reads_version_2 = self.is_new(from.node);
-                self.queue_work(Work::Export { number, to: from, request, reads_version_2 });
+                self.queue_work(Work::Export { number, to: from, request });
             }
             CopyMessage::Done { copy } => self.end_export(copy),
             CopyMessage::Piece(piece) => self.handle_piece(number, piece),

@@ -28,9 +28,6 @@ impl Relay {
                 self.log(format!("range {} {change}", before.descriptor.id));
             }
         }
-        if catalog.has_version_2 && !former.has_version_2 {
-            self.log("the cluster has version 2, so quorate 0.1.1 cannot return".to_owned());
-        }
     }
 }
 

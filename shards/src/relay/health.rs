@@ -78,10 +78,9 @@ impl Relay {
         self.is_working(node) && self.condition_of(node) == Condition::Working
     }
 
-    /// Returns whether this node has the vitals of all running members. Release 0.1.1 sends none.
+    /// Returns whether this node has the vitals of all running members.
     pub(super) fn has_all_vitals(&self) -> bool {
-        let mut senders =
-            self.catalog.joined().filter(|node| self.is_heard(*node) && self.is_new(*node));
+        let mut senders = self.catalog.joined().filter(|node| self.is_heard(*node));
         senders.all(|node| self.has_current_vitals(node))
     }
 

@@ -29,8 +29,6 @@ pub(crate) enum Action {
         address: String,
     },
     EndDoubt,
-    /// The cluster has version 2 of the formats.
-    UseVersion2,
     /// A change of the cluster, for the log. The text has no key.
     Log(String),
     /// Writes the file `SKIP`, because the state hangs and cannot store a consent.
@@ -49,7 +47,6 @@ impl fmt::Display for Delivery {
             Action::Identify { cluster, .. } => write!(f, "Identify {cluster:x}"),
             Action::Dial { node, address } => write!(f, "Dial {node} at {address}"),
             Action::EndDoubt => f.write_str("EndDoubt"),
-            Action::UseVersion2 => f.write_str("UseVersion2"),
             Action::Log(change) => write!(f, "Log: {change}"),
             Action::WriteSkipNote(_) => f.write_str("WriteSkipNote"),
             Action::Finish => f.write_str("Finish"),

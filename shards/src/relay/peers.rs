@@ -19,7 +19,6 @@ pub(super) struct Peer {
     current_at: Instant,
     number: u32,
     pub(super) leads: u32,
-    pub(super) version: u32,
     program: u64,
 }
 
@@ -44,7 +43,7 @@ impl Relay {
 
     pub(super) fn note_peer(&mut self, node: u32, message: &Message) {
         self.raise_time(message.time);
-        let Message { number, leads, version, program, .. } = *message;
+        let Message { number, leads, program, .. } = *message;
         let known = self.peers.get(&node);
         if known.is_none() && self.peers.len() >= PEERS_MAX {
             return;
@@ -57,13 +56,11 @@ impl Relay {
         } else {
             self.now
         };
-        let is_unchanged = self.is_heard(node)
-            && known.is_some_and(|peer| peer.program == program && peer.version == version);
+        let is_unchanged = self.is_heard(node) && known.is_some_and(|peer| peer.program == program);
 
-        self.peers
-            .insert(node, Peer { heard_at: self.now, current_at, number, leads, version, program });
+        self.peers.insert(node, Peer { heard_at: self.now, current_at, number, leads, program });
         if !is_unchanged {
-            self.review_versions();
+            self.review_programs();
         }
     }
 
@@ -79,9 +76,6 @@ impl Relay {
             self.groups.watch(node);
         }
 
-        if self.catalog.has_version_2 && !former.has_version_2 {
-            self.actions.push_back(Action::UseVersion2);
-        }
         // Drops the routes of absorbed ranges, which no request may ever meet.
         for start in &former.changing {
             if let Some(listing) = self.catalog.ranges.get(start).cloned() {
@@ -89,7 +83,7 @@ impl Relay {
             }
         }
         self.log_changes_since(&former);
-        self.review_versions();
+        self.review_programs();
         self.steering.is_plan_old = true;
     }
 

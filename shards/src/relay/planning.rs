@@ -61,7 +61,7 @@ impl Relay {
     /// Returns the merges of neighbors that together are far from a split.
     pub(super) fn wanted_merges(&self) -> Vec<Edit> {
         // In an upgrade, a merge would bring the states of a new binary to an old one.
-        if !self.setup.layout.is_ordered() || self.is_upgrading() || !self.can_use_version_2() {
+        if !self.setup.layout.is_ordered() || self.is_upgrading() {
             return Vec::new();
         }
         let lags = self.lags();
@@ -78,8 +78,7 @@ impl Relay {
 
     /// Asks to merge the range of `key` with the next one, whatever their sizes. For simulations.
     pub(crate) fn force_merge(&mut self, key: &[u8]) {
-        if self.use_version_2()
-            && let Some(left) = self.catalog.locate(key)
+        if let Some(left) = self.catalog.locate(key)
             && let Some(end) = &left.descriptor.keys.end
         {
             self.propose_edit(merge_of(left, &self.catalog.ranges[end]));
@@ -115,12 +114,9 @@ impl Relay {
     /// Returns whether each range has reported its size, as far as it can.
     fn knows_sizes(&self) -> bool {
         self.catalog.ranges.values().all(|listing| {
-            let has_old_node =
-                || listing.replicas().any(|it| self.is_heard(it.node) && !self.is_new(it.node));
             self.health.usage.contains_key(&listing.descriptor.id)
                 || listing.operation.is_some()
                 || !self.has_quorum(listing)
-                || has_old_node()
         })
     }
 }

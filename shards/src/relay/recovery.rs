@@ -1,6 +1,6 @@
 //! The part of each node in a recovery, and the fence against earlier generations.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use quorate::StopError;
@@ -13,7 +13,7 @@ use super::{Action, Relay};
 use crate::catalog::{Member, NODES_MAX, Stage};
 use crate::halt::Skip;
 use crate::merge::MergeState;
-use crate::message::{Body, Message, Note};
+use crate::message::{Body, Message};
 use crate::recovery::{Assignment, Inventory, NO_DATA, Progress, RecoveryMessage, Survivor};
 use crate::state::Work;
 
@@ -26,7 +26,7 @@ pub(super) struct Recovery {
     /// A node that has installed the promised generation.
     node_with_assignment: Option<u32>,
     /// The nodes of earlier generations that were heard lately, with their numbers.
-    fenced: BTreeMap<u32, u32>,
+    fenced: BTreeSet<u32>,
     outbox: VecDeque<(u32, RecoveryMessage)>,
     pub(super) coordinator: Coordinator,
 }
@@ -66,7 +66,7 @@ impl Relay {
         // Lost nodes that return may have a quorum of a former range, and offer to serve its keys.
         let is_former = message.number < self.generation();
         if is_former && self.recovery.fenced.len() < NODES_MAX {
-            self.recovery.fenced.insert(from, message.number);
+            self.recovery.fenced.insert(from);
         }
 
         if self.recovery.is_frozen() {
@@ -135,12 +135,8 @@ impl Relay {
             return;
         }
 
-        for (node, number) in std::mem::take(&mut self.recovery.fenced) {
-            if self.is_new(node) {
-                self.send_recovery(node, RecoveryMessage::Fenced { generation: self.generation() });
-            } else {
-                self.send(node, Note::Dismiss { number, is_removed: false });
-            }
+        for node in std::mem::take(&mut self.recovery.fenced) {
+            self.send_recovery(node, RecoveryMessage::Fenced { generation: self.generation() });
         }
 
         if self.recovery.phase == Phase::Frozen {

@@ -1,11 +1,9 @@
 //! The conditions under which the state may answer a read of transactions.
 
-use quorate::internal::encode_result;
 use quorate_consensus::raft::Role;
 
 use super::Relay;
 use crate::request::{Extent, Outcome, Read};
-use crate::transactions::protocol::LeaderRequest;
 
 impl Relay {
     /// Returns the outcome of a confirmed read that must not reach the state.
@@ -19,11 +17,6 @@ impl Relay {
         // A read that begins just after a step-down is confirmed for the follower.
         if !self.leads_applied_term(number) {
             return Some(Outcome::Again);
-        }
-
-        // An answer permits commands that older nodes cannot apply.
-        if read.name == LeaderRequest::NAME && !self.use_version_2() {
-            return Some(Outcome::Done { result: encode_result(&Err(LeaderRequest::refusal())) });
         }
         None
     }

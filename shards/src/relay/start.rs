@@ -255,7 +255,7 @@ impl Relay {
             checks: Default::default(),
             inquiries: BTreeMap::new(),
             running_write: Arc::default(),
-            versions: Default::default(),
+            are_all_trusted: false,
             groups: Groups::new(config, random.next_u64(), now),
             asking: Asking::new(&mut random),
             start_millis: setup.start_millis,

@@ -228,9 +228,9 @@ impl Relay {
             return false;
         }
         // Without its vitals, a node may seem healthier than it is.
-        let is_known = |node| !self.is_new(node) || self.has_current_vitals(node);
-        let others =
-            voters.iter().filter(|voter| voter.node != self.setup.node && is_known(voter.node));
+        let others = voters
+            .iter()
+            .filter(|voter| voter.node != self.setup.node && self.has_current_vitals(voter.node));
         2 * others.filter(|voter| self.is_healthy(**voter, lags)).count() <= voters.len()
     }
 

@@ -158,9 +158,7 @@ impl Relay {
         let running = operations.filter(|operation| **operation == Some(Operation::Absorb)).count();
 
         for merge in self.wanted_merges().into_iter().take(MERGES_MAX.saturating_sub(running)) {
-            if self.use_version_2() {
-                self.handle_proposal(merge);
-            }
+            self.handle_proposal(merge);
         }
     }
 

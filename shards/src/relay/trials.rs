@@ -40,7 +40,7 @@ pub(crate) struct Reader {
 
 impl Relay {
     pub(crate) const fn needs_trials(&self) -> bool {
-        !self.versions.are_all_trusted
+        !self.are_all_trusted
     }
 
     /// Returns whether all running binaries read `command`. Sends the questions that are due.
@@ -135,16 +135,28 @@ impl Relay {
         Some(readers)
     }
 
+    /// Decides again whether commands need compatibility checks.
+    pub(super) fn review_programs(&mut self) {
+        // A silent member counts too: it may be the last step of a rollback.
+        let has_unreadable_states =
+            self.all_vitals().any(|(_, vitals)| vitals.has_unreadable_states);
+        self.are_all_trusted =
+            self.readers().is_some() && !self.is_upgrading() && !has_unreadable_states;
+    }
+
+    /// Returns whether a member has last run another binary than this node.
+    pub(super) fn is_upgrading(&self) -> bool {
+        self.catalog.joined().any(|node| self.has_other_program(node))
+    }
+
     /// Makes all nodes check each write from now on, until this node is restarted.
     pub(super) const fn handle_unreadable_state(&mut self) {
         self.health.is_news |= !self.health.own.has_unreadable_states;
         self.health.own.has_unreadable_states = true;
     }
 
-    /// Release 0.1.1 knows no compatibility checks, and a state that hangs or stops answers none.
+    /// A state that hangs or stops answers no compatibility check.
     fn answers_trials(&self, node: u32) -> bool {
-        self.is_new(node)
-            && self.is_reachable(node)
-            && self.condition_of(node) == Condition::Working
+        self.is_reachable(node) && self.condition_of(node) == Condition::Working
     }
 }

@@ -31,8 +31,7 @@ impl Relay {
     /// Sends the vitals if they have changed.
     pub(super) fn publish_vitals(&mut self) {
         let others = self.catalog.joined().filter(|node| *node != self.setup.node);
-        let hears =
-            Vec::from_iter(others.filter(|node| self.is_heard(*node) && self.is_new(*node)));
+        let hears = Vec::from_iter(others.filter(|node| self.is_heard(*node)));
         let condition = self.own_condition();
         let halts = self.own_halts();
 
@@ -82,7 +81,7 @@ impl Relay {
         if is_new_process {
             // The node waits for these vitals before it is ready.
             self.health.is_news = true;
-            self.review_versions();
+            self.review_programs();
         }
     }
 

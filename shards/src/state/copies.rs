@@ -2,12 +2,9 @@
 //!
 //! ```text
 //! stream   field with the head | field with a key, field with its value, ..
-//! head     1 | metadata | deduplication table
-//!          2 | replica | u8 0: no child, u8 1: it has committed, or u8 2 and its replica
+//! head     2 | replica | u8 0: no child, u8 1: it has committed, or u8 2 and its replica
 //! replica  metadata | deduplication table | extension of the metadata
 //! ```
-//!
-//! A copy has version 1 whenever release 0.1.1 can use it.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate::internal::{CopyMessage, Piece, PieceRequest, Table, take_field};
@@ -16,7 +13,7 @@ use quorate_consensus::groups::ReplicaId;
 use quorate_core::DecodeError;
 use quorate_partitioning::KeyRange;
 
-use super::{ReplicaMeta, Report, State, VERSION, VERSION_2, keys};
+use super::{ReplicaMeta, Report, State, VERSION, keys};
 use crate::form::Form;
 use crate::halt::Consent;
 
@@ -64,7 +61,6 @@ impl<S: Machine> State<S> {
         number: u32,
         to: ReplicaId,
         request: PieceRequest,
-        reads_version_2: bool,
     ) -> Result<(), StopError> {
         let PieceRequest { copy, offset, max_bytes } = request;
         if offset == 0
@@ -72,7 +68,7 @@ impl<S: Machine> State<S> {
             && let Some(meta) = self.metas.get(&number).cloned()
             && !meta.has_diverged()
         {
-            let child = if reads_version_2 { self.child_of(&meta)? } else { Child::Unknown };
+            let child = self.child_of(&meta)?;
             let mut copied_keys = meta.stored_keys();
             if let Child::Included(child) = &child {
                 copied_keys.end.clone_from(&child.meta.descriptor.keys.end);
@@ -146,29 +142,19 @@ impl<S: Machine> State<S> {
 
     /// Returns the first field of a copy.
     fn head_of(&mut self, meta: &ReplicaMeta, child: Child) -> Result<BytesMut, StopError> {
-        let is_new_catalog = meta.number == self.catalog_number() && self.catalog.has_version_2;
-        let needs_version_2 = is_new_catalog
-            || meta.merge.is_some()
-            || meta.halt.is_some()
-            || meta.skip_count > 0
-            || !matches!(child, Child::Unknown);
-        let version = if needs_version_2 { VERSION_2 } else { VERSION };
-
         let mut head = BytesMut::new();
-        version.write(&mut head);
+        VERSION.write(&mut head);
         meta.write(&mut head);
         self.load_table(meta.number)?.write(&mut head);
-        if needs_version_2 {
-            meta.write_extension(&mut head);
-            match child {
-                Child::Unknown => head.put_u8(0),
-                Child::Committed => head.put_u8(1),
-                Child::Included(child) => {
-                    head.put_u8(2);
-                    child.meta.write(&mut head);
-                    child.table.write(&mut head);
-                    child.meta.write_extension(&mut head);
-                }
+        meta.write_extension(&mut head);
+        match child {
+            Child::Unknown => head.put_u8(0),
+            Child::Committed => head.put_u8(1),
+            Child::Included(child) => {
+                head.put_u8(2);
+                child.meta.write(&mut head);
+                child.table.write(&mut head);
+                child.meta.write_extension(&mut head);
             }
         }
 
@@ -269,23 +255,19 @@ impl From<DecodeError> for ImportError {
 }
 
 fn read_head(mut field: Bytes) -> Result<Head, ImportError> {
-    match u32::read(&mut field)? {
-        VERSION => {
-            let (meta, table) = Form::from_bytes(field)?;
-            Ok(Head { replica: CopiedReplica { meta, table }, child: Child::Unknown })
-        }
-        VERSION_2 => {
-            let replica = read_replica(&mut field)?;
-            let child = match field.try_get_u8() {
-                Ok(0) => Child::Unknown,
-                Ok(1) => Child::Committed,
-                Ok(2) => Child::Included(Box::new(read_replica(&mut field)?)),
-                _ => return Err(ImportError::Invalid),
-            };
-            Ok(Head { replica, child })
-        }
-        found => Err(ImportError::OtherVersion(found)),
+    let version = u32::read(&mut field)?;
+    if version != VERSION {
+        return Err(ImportError::OtherVersion(version));
     }
+
+    let replica = read_replica(&mut field)?;
+    let child = match field.try_get_u8() {
+        Ok(0) => Child::Unknown,
+        Ok(1) => Child::Committed,
+        Ok(2) => Child::Included(Box::new(read_replica(&mut field)?)),
+        _ => return Err(ImportError::Invalid),
+    };
+    Ok(Head { replica, child })
 }
 
 fn read_replica(input: &mut Bytes) -> Result<CopiedReplica, DecodeError> {

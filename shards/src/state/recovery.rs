@@ -9,7 +9,7 @@ use quorate::{Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
 
 use super::replicas::{FIRST, meta_with_data};
-use super::{ReplicaMeta, Report, State, VERSION_2, corrupt, keys};
+use super::{ReplicaMeta, Report, State, corrupt, keys};
 use crate::catalog::{Catalog, Listing, Member, Row};
 use crate::descriptor::Descriptor;
 use crate::form::Form as _;
@@ -24,8 +24,6 @@ impl<S: Machine> State<S> {
     }
 
     pub(super) fn advance_recovery(&mut self, progress: Progress) -> Result<(), StopError> {
-        // Release 0.1.1 would let the frozen replicas vote.
-        self.save_version(VERSION_2);
         self.commit_progress(progress);
         self.continue_install()
     }
@@ -47,8 +45,6 @@ impl<S: Machine> State<S> {
         self.create(meta_with_data(group, FIRST, space));
 
         self.catalog = Catalog::default();
-        // Release 0.1.1 has no fence, and may be unable to read the states of a backup.
-        self.put_row(Row::Version2);
         for (node, member) in members.iter().cloned() {
             self.put_row(Row::Member { node, member });
         }

@@ -8,7 +8,7 @@ use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Index, LogId, Term};
 use quorate_partitioning::KeyRange;
 
-use super::{ReplicaMeta, Report, State, VERSION, VERSION_2, corrupt, keys};
+use super::{ReplicaMeta, Report, State, VERSION, corrupt, keys};
 use crate::catalog::{Catalog, Edit, Listing, Operation, Row};
 use crate::descriptor::Descriptor;
 use crate::form::Form as _;
@@ -20,7 +20,7 @@ impl<S: Machine> State<S> {
     pub(super) fn adopt(&mut self, identity: Identity) {
         let number = identity.number;
         self.identity = Some(identity.clone());
-        self.save_version(VERSION);
+        self.store.data.put(keys::IDENTITY, (VERSION, identity.clone()).to_bytes());
         self.uncommitted.push(Report::Adopted(identity.clone()));
         let Some(bootstrap) = identity.bootstrap else {
             // A node that joins later gets a copy of the catalog.
@@ -71,9 +71,6 @@ impl<S: Machine> State<S> {
             self.catalog.put(Row::from_bytes(row).map_err(corrupt)?);
         }
 
-        if self.catalog.has_version_2 {
-            self.save_version(VERSION_2);
-        }
         self.reports.push(Report::Catalog(self.catalog.clone()));
         Ok(())
     }
@@ -243,10 +240,6 @@ impl<S: Machine> State<S> {
         let space = self.metas[&self.catalog_number()].space;
         if let Some(absorbed) = self.catalog.remove_absorbed(&row) {
             self.store.data.delete(keys::in_space(space, &absorbed.key()));
-        }
-        if row == Row::Version2 {
-            self.save_version(VERSION_2);
-            self.is_commit_due = true;
         }
 
         self.store.data.put(keys::in_space(space, &row.key()), row.to_bytes());

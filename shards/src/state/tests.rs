@@ -78,14 +78,9 @@ fn a_replica_is_exported_as_the_stored_copy() {
     let mut state = open(directory.path(), &[(b"\x03\0\0\0\x06k\0\x01d", b"v")]).unwrap();
     state.create(copied_meta());
     let request = PieceRequest { copy: 7, offset: 0, max_bytes: 1024 };
-    let reports = state.perform(vec![Work::Export {
-        number: 8,
-        to: state.id_of(9),
-        request,
-        reads_version_2: true,
-    }]);
+    let reports = state.perform(vec![Work::Export { number: 8, to: state.id_of(9), request }]);
     let Report::Exported { message, .. } = &reports.unwrap()[0] else { panic!("no export") };
-    assert_eq!(*message, CopyMessage::Piece(piece(1)));
+    assert_eq!(*message, CopyMessage::Piece(piece(2)));
 }
 
 #[test]
@@ -97,7 +92,7 @@ fn the_stored_copy_is_imported_and_one_of_another_version_stops_the_node() {
         descriptor: copied_meta().descriptor,
         ..ReplicaMeta::default()
     });
-    state.perform(vec![Work::Import { number: 8, piece: piece(1) }]).unwrap();
+    state.perform(vec![Work::Import { number: 8, piece: piece(2) }]).unwrap();
     let copied_until = copied_meta().next_write();
     assert_eq!(state.metas[&8], ReplicaMeta { space: 1, copied_until, ..copied_meta() });
     assert_eq!(state.store.data.get(b"\x03\0\0\0\x01k\0\x01d").unwrap(), "v");
@@ -121,12 +116,7 @@ fn a_copy_does_not_pass_on_that_its_source_has_not_answered_a_write() {
     state.create(ReplicaMeta { number: 9, ..ReplicaMeta::default() });
 
     let request = PieceRequest { copy: 7, offset: 0, max_bytes: 1024 };
-    let reports = state.perform(vec![Work::Export {
-        number: 8,
-        to: state.id_of(9),
-        request,
-        reads_version_2: true,
-    }]);
+    let reports = state.perform(vec![Work::Export { number: 8, to: state.id_of(9), request }]);
     let Report::Exported { message: CopyMessage::Piece(piece), .. } = reports.unwrap().remove(0)
     else {
         panic!("no export")
@@ -168,7 +158,7 @@ fn copied_meta() -> ReplicaMeta {
 /// Returns the whole copy of [`copied_meta`], with an empty table and one pair.
 fn piece(version: u8) -> Piece {
     let meta = [8, 2, 0, 0, 5, 0, 0, 20, 3, 0, 0, 0, 6, 0, 0];
-    let data = [&[17, version][..], &meta, &[0], b"\x04k\0\x01d\x01v"].concat().into();
+    let data = [&[22, version][..], &meta, &[0], &[0; 5], b"\x04k\0\x01d\x01v"].concat().into();
     Piece { copy: 7, offset: 0, last: Index(20), is_last: true, data }
 }
 

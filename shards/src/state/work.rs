@@ -33,7 +33,6 @@ pub(crate) enum Work {
         number: u32,
         to: ReplicaId,
         request: PieceRequest,
-        reads_version_2: bool,
     },
     EndExport {
         copy: u64,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use futures::future::join_all;
-use quorate::internal::{decode_answer, decode_result, encode_request, read_bytes, write_bytes};
+use quorate::internal::{decode_answer, decode_result, encode_request, write_bytes};
 use quorate::{ClientError, Query};
 use quorate_clocks::Timestamp;
 use quorate_host::internal::{AnyRuntime, ambient_runtime};
@@ -68,7 +68,7 @@ impl Access {
 
         let mut rows = Vec::new();
         for (key, Encoded(response)) in page.items {
-            // Older nodes also list the deleted keys.
+            // A deleted key is no row.
             if response != Response::Nothing {
                 rows.push((key, self.translate(response)?));
             }
@@ -133,14 +133,7 @@ impl Access {
     ) -> Result<Bytes, ClientError> {
         let name = LeaderRequest::NAME;
         let read = Read { name: name.to_owned(), query: request.to_bytes(), extent: Extent::Key };
-        match self {
-            Self::Node(_) | Self::Placed(_) => self.ask(key, read).await,
-            // Older nodes refuse another outer name at once. After an unknown inner name, the
-            // client would wait for the nodes to serve it.
-            Self::Remote(client) => {
-                Box::pin(read_bytes(client.admin(), name, (key.clone(), read).to_bytes())).await
-            }
-        }
+        self.ask(key, read).await
     }
 
     pub(super) fn shards(&self) -> Result<&Shards<Rows>, ClientError> {

@@ -80,7 +80,7 @@ impl Attempts {
             let is_first = self.claim.is_none();
             let new = || Claim::spawn(&self.transactions, Arc::clone(&self.footprint));
             self.has_locks = self.claim.get_or_insert_with(new).acquire().await;
-            // A holder can still lose, for example against an older client, and must not spin.
+            // A holder can still lose, and must not spin.
             if self.has_locks && is_first {
                 return;
             }

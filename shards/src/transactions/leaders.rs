@@ -23,8 +23,6 @@ pub(super) struct Leaders {
 /// A wrong hint costs a request, or a commit in two phases.
 #[derive(Debug, Default)]
 struct Hints {
-    /// The cluster had older nodes a moment ago.
-    unsupported_until: Option<Instant>,
     /// Placed keys at which ranges begin.
     boundaries: BTreeSet<Bytes>,
     boundaries_expire_at: Instant,
@@ -42,19 +40,11 @@ impl Leaders {
         key: &Bytes,
         request: &LeaderRequest,
     ) -> Result<LeaderResponse, ClientError> {
-        let now = self.access.runtime().now();
-        if self.hints.lock().unsupported_until.is_some_and(|until| now < until) {
-            return Ok(LeaderResponse::Declined);
-        }
-
         let response = match self.access.ask_leader(key, request).await {
             Ok(answer) => read_answer(answer)?,
             Err(ClientError::TooLarge { .. }) => LeaderResponse::Declined,
-            // Older nodes are the usual cause. The requests to rows report any other one.
-            Err(error) if error.is_permanent() => {
-                self.hints.lock().unsupported_until = Some(now + UPGRADE_POLL);
-                LeaderResponse::Declined
-            }
+            // The requests to rows report the cause.
+            Err(error) if error.is_permanent() => LeaderResponse::Declined,
             Err(error) => return Err(error),
         };
 
@@ -87,7 +77,5 @@ impl Leaders {
     }
 }
 
-/// A refused request is cheap, and a new cluster raises its version within this time.
-const UPGRADE_POLL: Duration = Duration::from_millis(250);
 const BOUNDARY_LIFE: Duration = Duration::from_secs(10);
 const BOUNDARIES_MAX: usize = 4096;

@@ -1,5 +1,5 @@
-//! The requests of transactions to a whole range, and their answers. They need version 2 of the
-//! cluster. `protocol/forms.rs` has their layout.
+//! The requests of transactions to a whole range, and their answers. `protocol/forms.rs` has their
+//! layout.
 
 mod forms;
 #[cfg(test)]
@@ -8,13 +8,14 @@ mod tests;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::ClientError;
+
 use quorate_clocks::Timestamp;
 use quorate_consensus::Term;
 use quorate_transactions::percolator::{Lock, Owner, Response};
 
 use super::key_set::{Footprint, KeySet};
 use crate::command::SPAN_PREFIX;
+use crate::form::Form as _;
 
 /// Travels as a linearizable read, and changes only the memory of the leader.
 #[derive(Clone, Debug, PartialEq)]
@@ -131,13 +132,14 @@ pub(crate) struct Validation {
 impl LeaderRequest {
     /// The name of the query that carries the request.
     pub(crate) const NAME: &str = "quorate-transactions";
-
-    pub(crate) fn refusal() -> ClientError {
-        ClientError::Refused { reason: "the cluster has older nodes: upgrade them".to_owned() }
-    }
 }
 
 impl RangeCommand {
+    /// Returns whether the command of a write is a range command that decodes.
+    pub(crate) fn is_valid(command: &Bytes) -> bool {
+        Self::find(command).is_some_and(|encoded| Self::from_bytes(encoded).is_ok())
+    }
+
     /// Returns the encoded command within the command of a write, if it has one.
     pub(crate) fn find(command: &Bytes) -> Option<Bytes> {
         let rest = command.strip_prefix(SPAN_PREFIX)?;

@@ -127,18 +127,14 @@ impl Time {
         let ceiling = u64::try_from(ceiling).unwrap_or(u64::MAX);
         if matches!(response, LeaderResponse::NoTimestamp { .. }) && wall_nanos < ceiling {
             let command = RangeCommand::RaiseCeiling { ceiling: Timestamp::floor(Wall(ceiling)) };
-            match self.access.write_range(&Bytes::new(), &command).await {
-                Ok(_) => response = self.leaders.ask(&Bytes::new(), &request).await?,
-                // The node has not heard of the new version yet.
-                Err(ClientError::NotUpgraded { .. }) => {}
-                Err(error) => return Err(error),
-            }
+            self.access.write_range(&Bytes::new(), &command).await?;
+            response = self.leaders.ask(&Bytes::new(), &request).await?;
         }
 
         match response {
             LeaderResponse::Timestamp { at, rows } => Ok(Stamp::At { at, rows }),
             LeaderResponse::Blocked { key } => Ok(Stamp::Blocked { key }),
-            // The cluster has older nodes, no oracle yet, or an oracle that is ahead of this clock.
+            // The cluster has no oracle yet, or an oracle that is ahead of this clock.
             _ => {
                 let tick = CommandKind::Tick { is_bound: false, wall_nanos };
                 self.observe(self.write(tick).await?).map(Stamp::without_rows)

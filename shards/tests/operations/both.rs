@@ -97,6 +97,22 @@ fn a_replica_that_differs_is_found_and_serves_no_wrong_value() {
 }
 
 #[test]
+fn lists_in_different_orders_are_a_difference() {
+    for layout in [None, Some(Layout::hashed(1))] {
+        let mut site =
+            Site::new(layout, 3, |config| config.check_interval = Duration::from_secs(2));
+        site.roll(&[1, 2, 3], Program::New);
+        site.until(|site| site.status(1).unwrap().other_programs.is_empty());
+        assert_eq!(site.write(1, "k", Command::Shuffle), Ok(0));
+
+        site.until(|site| {
+            let problems = site.status(1).unwrap().peer_problems;
+            problems.iter().any(|it| matches!(it.reason, Reason::OtherState { .. }))
+        });
+    }
+}
+
+#[test]
 fn a_corrected_program_applies_the_command_that_has_panicked() {
     for mut site in sites() {
         assert_eq!(site.write(1, "k", Command::Divide(0)), Err(ClientError::Unknown));

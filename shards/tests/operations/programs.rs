@@ -30,6 +30,8 @@ pub(super) enum Command {
     /// The number reads as 1000 more while the mark is `Some(())`.
     Mark(Option<()>),
     Double,
+    /// Stores 50 numbers in the random order of a hash set.
+    Shuffle,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -55,6 +57,8 @@ pub(super) struct New {
     padding: String,
     #[serde(default)]
     mark: Option<()>,
+    #[serde(default)]
+    shuffled: Vec<u8>,
 }
 
 #[derive(Clone, Deserialize, Serialize)]
@@ -74,7 +78,7 @@ pub(super) const fn add(n: u64) -> Command {
 
 /// Returns `command` in the type of some build.
 pub(super) fn convert<T: Serialize + DeserializeOwned + Send>(command: &Command) -> T {
-    quorate_codec::decode(&quorate::internal::encode_with_somes(command).unwrap()).unwrap()
+    quorate_codec::decode(&quorate::internal::encode_request(command).unwrap()).unwrap()
 }
 
 impl<const VARIANT: u8> StateMachine for Old<VARIANT> {
@@ -103,6 +107,10 @@ impl StateMachine for New {
             Command::Pad(bytes) => self.padding = "x".repeat(bytes),
             Command::Mark(mark) => self.mark = mark,
             Command::Double => self.number *= 2,
+            #[expect(clippy::disallowed_types, reason = "this is the mistake of a user")]
+            Command::Shuffle => {
+                self.shuffled.extend(std::collections::HashSet::<u8>::from_iter(0..50))
+            }
         }
         self.number()
     }

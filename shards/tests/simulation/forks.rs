@@ -11,7 +11,7 @@ use quorate_sim::FaultKind;
 use super::cluster::Cluster;
 use super::scene::{RANGE, Scene, id};
 
-/// Peers of 0.1.1 make no claims, so only the entries show the fork.
+/// The peers make no claims, so only the entries show the fork.
 #[test]
 fn a_node_stops_before_it_discards_a_committed_entry() {
     let (mut scene, committed) = return_to_a_fork(false);

@@ -147,8 +147,8 @@ impl Scene {
     pub(super) fn frame(&self, note: &[u8], time: u64) -> Message {
         let cluster = self.world.nodes().iter().find_map(|node| node.core.cluster()).unwrap();
         let mut frame = BytesMut::from(&[&[2, 1], note].concat()[..]);
-        // The sender has the first directory, reads version 2, and names no program.
-        for field in [cluster, 1, time, 1 << 32, 0] {
+        // The sender has the first directory, leads no range, and names no program.
+        for field in [cluster, 1, time, 0, 0] {
             varint::put(field, &mut frame);
         }
         Message::decode(&mut Bytes::from(frame)).unwrap()

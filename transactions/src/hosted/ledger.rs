@@ -9,7 +9,6 @@ use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use quorate_codec::node::{Prefixes, encode_command};
 use quorate_codec::{DecodeError, EncodeError};
 use quorate_core::{Deadlines, FetchId, Instant, NodeId, Output, OutputOf, Protocol, WriteId};
 use quorate_host::BoxError;
@@ -361,7 +360,7 @@ impl<R: Resource> Ledger<R> {
 
     /// The protocol has not numbered the `appended` records, so they belong to the snapshot.
     fn write_snapshot(&mut self, appended: Vec<two_phase::Record>) -> Result<(), EncodeError> {
-        let bytes = encode_command(&self.resource, Prefixes::WithSomes)?;
+        let bytes = quorate_codec::encode(&self.resource)?;
         let first = WriteId(self.last_write.0 + 1);
         // Work of this length fits into a record.
         let chunks = bytes.chunks(self.config.max_work_bytes.max(1));

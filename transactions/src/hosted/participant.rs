@@ -7,7 +7,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-use quorate_codec::node::{encode_for_peers, is_changed_in_echo, try_value};
+use quorate_codec::node::{is_changed_in_echo, try_value};
 use quorate_host::internal::Verdict;
 use quorate_host::{Application, Caller, Environment, OnRollback, Running};
 
@@ -110,8 +110,6 @@ impl<R: Resource> Participant<R> {
     /// still succeeds after `vote_timeout`, and that node applies its work when it is back. If the
     /// future is dropped, the transaction continues.
     ///
-    /// While a peer runs release 0.1.1, `Some(None)` in the work becomes `None`.
-    ///
     /// # Errors
     ///
     /// See [`TransactError`].
@@ -120,11 +118,6 @@ impl<R: Resource> Participant<R> {
         &self,
         work: impl IntoIterator<Item = (NodeId, R::Work)>,
     ) -> Result<(), TransactError> {
-        // The dials show whether a peer runs release 0.1.1.
-        let trials = self.running.environment().trials();
-        trials.wait_for_first_dials().await;
-        let has_old_peer = trials.has_old_peer();
-
         let nodes = self.nodes();
         let mut encoded = Vec::new();
         // One more piece than nodes proves a repeat, and the iterator may be endless.
@@ -132,11 +125,12 @@ impl<R: Resource> Participant<R> {
             if !nodes.contains(&node) {
                 return Err(RequestError::refused(format!("{node} is not among the peers")).into());
             }
-            let work = encode_for_peers(&work, has_old_peer).map_err(RequestError::refused)?;
+            let work = quorate_codec::encode(&work).map_err(RequestError::refused)?;
             encoded.push((node, work));
         }
 
         // A vote names no field, and does not notice an unknown one that looks empty.
+        let trials = self.running.environment().trials();
         for (node, work) in &encoded {
             if work.len() <= self.max_work_bytes {
                 trials.check(work, Some(*node), is_changed_in_echo::<R::Work>).await?;

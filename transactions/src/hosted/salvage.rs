@@ -3,7 +3,6 @@
 use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use quorate_codec::node::{Prefixes, encode_command};
 use quorate_core::NodeId;
 use quorate_host::BoxError;
 
@@ -50,7 +49,7 @@ pub(super) fn salvage<R: Resource>(
     lost.retain(|numbers| !numbers.is_empty());
 
     let commits = commits.max(remains.last_commit);
-    let data = encode_command(&resource, Prefixes::WithSomes)
+    let data = quorate_codec::encode(&resource)
         .map_err(|error| format!("the resource cannot be stored: {error}"))?;
     replayed.snapshot = Some(Snapshot { version: R::VERSION, commits, data: data.into() });
     Ok(Salvaged { checkpoint: remains.into_checkpoint(node, commits), lost })

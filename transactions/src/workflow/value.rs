@@ -1,7 +1,7 @@
 //! The values of the user in a history.
 
 use bytes::Bytes;
-use quorate_codec::node::{Prefixes, encode_command, fingerprint};
+use quorate_codec::node::fingerprint;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -19,9 +19,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Value for T {}
 pub(super) type Comparison = fn(&[u8], &[u8]) -> bool;
 
 pub(super) fn encode<T: Value>(value: &T) -> Result<Bytes, Error> {
-    // Keeps `Some(None)`. No reader of a history is too old for that.
-    encode_command(value, Prefixes::WithSomes)
-        .map_err(|error| Error::Type { reason: error.to_string() })
+    quorate_codec::encode(value).map_err(|error| Error::Type { reason: error.to_string() })
 }
 
 pub(super) fn decode<T: Value>(bytes: &[u8]) -> Result<T, Error> {

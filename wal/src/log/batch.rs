@@ -71,8 +71,7 @@ impl Batch {
     /// The skipped indexes are like those of records that a compaction removed:
     /// [`Wal::records`](crate::Wal::records) and tails pass them, and
     /// [`Wal::read`](crate::Wal::read) returns [`ReadError::Compacted`](crate::ReadError). The
-    /// low-water mark does not move. A gap takes 32 bytes of the batch, whatever its width. Version
-    /// 0.1.1 refuses to open a log with such a gap.
+    /// low-water mark does not move. A gap takes 32 bytes of the batch, whatever its width.
     ///
     /// Does nothing if `next` is the next index already. If it is lower, or above half of
     /// [`Index::MAX`], writing the batch fails with [`WriteError::OutOfRange`].

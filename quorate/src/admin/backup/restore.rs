@@ -23,7 +23,7 @@ use crate::protocol::requests::{Group, Key, Request};
 use crate::server::directory;
 use crate::state::disk::after_marker;
 use crate::state::machine::Machine;
-use crate::values::encode_command;
+use crate::values::encode_value;
 
 /// Reads all of a backup, and checks that it is whole. Needs about 1 MiB of memory. Does not check
 /// that a certain program can read the state.
@@ -107,7 +107,7 @@ pub fn restore_after<S: Machine>(
     source: impl Read,
     command: &S::Command,
 ) -> Result<BackupInfo, BackupError> {
-    let command = encode_command(command).map_err(|reason| BackupError::Unreadable { reason })?;
+    let command = encode_value(command).map_err(|reason| BackupError::Unreadable { reason })?;
     restore_with(config, source, Some(command), Identity::tentative_successor)
 }
 

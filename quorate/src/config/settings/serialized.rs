@@ -139,7 +139,6 @@ fn tls_section(tls: &crate::TlsConfig) -> Value {
         ("key", Some(path(&tls.key))),
         ("stage", Some(text(stage))),
         ("reload_interval", Some(time(tls.reload_interval))),
-        // Release 0.1.1 refuses these two keys, so they are written only if they are used.
         ("identities", (!identities.is_empty()).then_some(Value::Table(identities))),
         ("revocations", tls.revocations.as_deref().map(path)),
     ]))

@@ -1,7 +1,7 @@
 //! The reply of a node to a call. Its status in `rpc` is 128.
 //!
 //! ```text
-//! reply    u64 node | u64 cluster, or 0 | option of the leader | u8 kind | body | lists
+//! reply    u64 node | u64 cluster, or 0 | option of the leader | u8 kind | body
 //!
 //! kind        body
 //! 0 refusal   as in `refusal.rs`
@@ -12,10 +12,6 @@
 //! 5 value     u64 index | `Bytes`
 //! 6 backup    u64 backup
 //! ```
-//!
-//! The codec puts a list before a value such as `Some(None)`. Clients of release 0.1.1 cannot read
-//! it, but ignore the end of a reply. So if any value has a list, `lists` has one as `Bytes` for
-//! each value, and the body has the values without them.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::Index;
@@ -23,7 +19,6 @@ use quorate_core::{DecodeError, NodeId, Wire, varint};
 
 use super::refusal;
 use crate::client::ClientError;
-use crate::codec::{has_somes, somes_bytes};
 use crate::protocol::wire::{decode_option, encode_option};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -66,32 +61,6 @@ pub(crate) enum WriteOutcome {
     Answer(Bytes),
     /// The write is applied, and the reply has no room for its answer. A repeat fetches it.
     AskAgain,
-}
-
-impl Reply {
-    /// Removes the lists from the values in this reply, and returns its end.
-    pub(crate) fn take_lists(&mut self) -> Bytes {
-        let mut lists = BytesMut::new();
-        if self.values().any(|value| has_somes(value)) {
-            for value in self.values() {
-                value.split_to(somes_bytes(value)).encode(&mut lists);
-            }
-        }
-        lists.freeze()
-    }
-
-    fn values(&mut self) -> impl Iterator<Item = &mut Bytes> {
-        let (value, outcomes) = match &mut self.result {
-            Ok(Answer::Value { value, .. }) => (Some(value), None),
-            Ok(Answer::Written { outcomes, .. }) => (None, Some(outcomes)),
-            _ => (None, None),
-        };
-        let answers = outcomes.into_iter().flatten().filter_map(|outcome| match outcome {
-            WriteOutcome::Answer(answer) => Some(answer),
-            WriteOutcome::Unknown | WriteOutcome::AskAgain => None,
-        });
-        answers.chain(value)
-    }
 }
 
 impl Wire for Reply {
@@ -162,14 +131,7 @@ impl Wire for Reply {
             BACKUP => Ok(Answer::Backup { backup: input.try_get_u64_le()? }),
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
-
-        let mut reply = Self { node, cluster, leader, result };
-        if !input.is_empty() {
-            for value in reply.values() {
-                *value = [Bytes::decode(input)?, value.clone()].concat().into();
-            }
-        }
-        Ok(reply)
+        Ok(Self { node, cluster, leader, result })
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_consensus::Index;
 use super::*;
 use crate::ClusterId;
 use crate::client::ClientError;
-use crate::conformance::{check, from_hex};
+use crate::conformance::check;
 use crate::protocol::batch::Write;
 
 fn calls() -> Vec<Call> {
@@ -100,22 +100,4 @@ fn the_other_options_flags_and_rights_have_the_same_bytes_as_before() {
         let result = Err(ClientError::Forbidden { needed });
         check(&Reply { node: NodeId(1), cluster: 7, leader: None, result }, stored);
     }
-}
-
-#[test]
-fn the_lists_at_the_end_of_a_reply_keep_their_bytes() {
-    let reply = || {
-        let value = from_hex("c104 01000000 00000000 c0");
-        let result = Ok(Answer::Value { index: Index(9), value });
-        Reply { node: NodeId(1), cluster: 7, leader: None, result }
-    };
-    let mut stored = from_hex("1 7 00 05 9 01c0 0a c104 01000000 00000000");
-
-    let mut stripped = reply();
-    let lists = stripped.take_lists();
-    let mut out = BytesMut::new();
-    stripped.encode(&mut out);
-    out.extend_from_slice(&lists);
-    assert_eq!(out.freeze(), stored);
-    assert_eq!(Reply::decode(&mut stored), Ok(reply()));
 }

@@ -165,7 +165,7 @@ impl Relay {
         for &node in voters.iter().filter(|node| **node != status.id) {
             // While a voter is silent, the others may only be waiting for its answer.
             let peer = self.peer(node).filter(|_| !self.is_silent(node))?;
-            if peer.reply.details.as_ref().is_some_and(|details| !details.can_vote) {
+            if !peer.reply.can_vote {
                 without_log.push(node.to_string());
             }
         }
@@ -318,9 +318,8 @@ impl Relay {
 
     /// Returns why another initial member, which has no entries, is not ready for a new cluster.
     fn founder_problem(&self, peer: &Peer) -> Option<Reason> {
-        let Some(details) = &peer.reply.details else { return Some(Reason::OldVersion) };
         let founders: BTreeSet<NodeId> = peer.voters().collect();
-        match details.credentials {
+        match peer.reply.credentials {
             Credentials::Empty { name } if name != self.config.cluster => {
                 Some(Reason::OtherName { name })
             }

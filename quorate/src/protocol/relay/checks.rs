@@ -126,12 +126,12 @@ impl Relay {
             }
         };
         let heard = self.other_members().filter(|node| !self.is_silent(*node));
-        for details in heard.filter_map(|node| self.peer(node)?.reply.details.as_ref()) {
-            match details.check {
+        for peer in heard.filter_map(|node| self.peer(node)) {
+            match peer.reply.check {
                 // Each check costs a clone of the state, so only one runs at a time.
                 Check::Running { .. } => return false,
                 // A member that has not reached the last check can still take part in that one.
-                Check::Wanted if details.applied < last_index => {}
+                Check::Wanted if peer.reply.applied < last_index => {}
                 Check::Wanted => is_wanted = true,
                 Check::Replaying | Check::Done { .. } => {}
             }
@@ -166,8 +166,7 @@ impl Relay {
         let check = if node == self.config.node {
             self.checks.own
         } else {
-            let details = self.peer(node)?.reply.details.as_ref();
-            details.filter(|details| details.program == self.program)?.check
+            self.peer(node).filter(|peer| peer.reply.program == self.program)?.reply.check
         };
         match check {
             Check::Done { index: checked, fingerprint } if checked == index => fingerprint,

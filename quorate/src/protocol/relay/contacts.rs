@@ -115,12 +115,17 @@ impl Relay {
         }
     }
 
-    /// Checks whether a reply with `credentials` is from a peer of this node. The credentials of an
-    /// older node without entries are unknown.
+    /// Ignores a message of a node that runs release 0.1, and names that node in the status.
+    pub(super) fn refuse_old_release(&mut self, node: NodeId) {
+        self.foreign_messages += 1;
+        self.note_contact(Contact::Refused { node, is_dialed: false, reason: Reason::OldVersion });
+    }
+
+    /// Checks whether a reply with `credentials` is from a peer of this node.
     pub(super) fn admit_reply(
         &self,
         node: NodeId,
-        credentials: Option<&Credentials>,
+        credentials: &Credentials,
     ) -> Result<(), Contact> {
         let is_dialed =
             self.members.addresses.contains_key(&node) || self.raft.membership().contains(node);
@@ -131,7 +136,7 @@ impl Relay {
         let refused = |reason| Err(Contact::Refused { node, is_dialed, reason });
         match (credentials, &self.identity) {
             // The sender belongs to a cluster, which must be one that this node may belong to.
-            (Some(Credentials::Member(identity)), own) => {
+            (Credentials::Member(identity), own) => {
                 let fits = match own {
                     Some(own) => own.id == identity.id,
                     // Only a node without records can store a random identity.
@@ -148,11 +153,9 @@ impl Relay {
             // The sender is empty, and unknown to this node.
             _ if !is_dialed => refused(Reason::EmptyCaller),
             // The sender is empty, and configured for a cluster with another name.
-            (Some(Credentials::Empty { name }), Some(own)) if !own.is_allowed_by(*name) => {
+            (Credentials::Empty { name }, Some(own)) if !own.is_allowed_by(*name) => {
                 refused(Reason::OtherName { name: *name })
             }
-            // The sender runs an older version, which cannot store the identity of this cluster.
-            (None, Some(own)) if own.is_random() => refused(Reason::OldVersion),
             _ => Ok(()),
         }
     }
@@ -210,7 +213,7 @@ impl Relay {
                 Reason::EmptyCaller if self.raft.membership().contains(*node) => {
                     *node != self.config.node && !self.is_silent(*node)
                 }
-                Reason::EmptyCaller => self.is_responsive(*node),
+                Reason::EmptyCaller | Reason::OldVersion => self.is_responsive(*node),
                 // An empty node is called by the cluster that it is about to join.
                 Reason::OtherCluster { identity } => self.is_own_cluster(identity.0),
                 _ => false,
@@ -231,8 +234,7 @@ impl Relay {
         for (node, _) in self.probes.peers().filter(|(_, peer)| peer.has_lost_entries) {
             reasons.entry(node).or_insert(Reason::LogWentBack);
         }
-        let lists =
-            [self.awaited(), self.state_problems(), self.skip_problems(), self.joiner_problems()];
+        let lists = [self.awaited(), self.state_problems(), self.skip_problems()];
         for problems in lists {
             for PeerProblem { node, reason } in problems {
                 reasons.entry(node).or_insert(reason);

@@ -22,8 +22,6 @@ pub(crate) enum Content {
         is_forced: bool,
     },
     MaxClients(NonZeroU32),
-    /// Raises the cluster version.
-    Version2,
 }
 
 impl Content {
@@ -35,7 +33,6 @@ impl Content {
             Self::Batch(batch) => encode_batch(key, batch, &mut out),
             Self::Member { member, .. } => Entry::Member(key, member.clone()).encode(&mut out),
             Self::MaxClients(count) => Entry::MaxClients(key, *count).encode(&mut out),
-            Self::Version2 => Entry::Version2(key).encode(&mut out),
         }
         out.freeze()
     }
@@ -45,7 +42,7 @@ impl Content {
         match self {
             Self::Command(command) => Some(command),
             Self::Batch(batch) if batch.writes.len() == 1 => Some(&batch.writes[0].command),
-            Self::Batch(_) | Self::Member { .. } | Self::MaxClients(_) | Self::Version2 => None,
+            Self::Batch(_) | Self::Member { .. } | Self::MaxClients(_) => None,
         }
     }
 
@@ -54,7 +51,7 @@ impl Content {
             Self::Command(command) => command.len(),
             Self::Batch(batch) => batch.bytes(),
             Self::Member { member, .. } => member.address.len(),
-            Self::MaxClients(_) | Self::Version2 => 0,
+            Self::MaxClients(_) => 0,
         }
     }
 

@@ -16,7 +16,6 @@ use quorate_core::NodeId;
 use super::message::ProbeReply;
 use super::{Event, Relay};
 use crate::protocol::directory_numbers::DirectoryNumbers;
-use crate::protocol::identity::Identity;
 
 /// The numbers that this node knows, and how far they are durable.
 #[derive(Clone, Debug)]
@@ -54,7 +53,7 @@ impl Relay {
         let own = self.config.node;
         let mut shown_for_own = 0;
         for (_, peer) in self.probes.peers() {
-            for (node, number) in peer.reply.directories().iter().flat_map(|it| it.iter(cluster)) {
+            for (node, number) in peer.reply.directories.iter().flat_map(|it| it.iter(cluster)) {
                 if node == own {
                     shown_for_own = shown_for_own.max(number);
                 } else {
@@ -84,7 +83,7 @@ impl Relay {
         let number = self.directories.known.of(cluster, own);
         let is_unaware = |node: &NodeId| {
             let peer = self.peer(*node).filter(|peer| peer.has_entries());
-            let shown = peer.and_then(|peer| peer.reply.directories());
+            let shown = peer.and_then(|peer| peer.reply.directories.as_ref());
             shown.is_some_and(|shown| shown.of(cluster, own) < number)
         };
         voters.filter(is_unaware).collect()
@@ -96,7 +95,7 @@ impl Relay {
         if self.bootstrap.is_some() || self.directories.stored.is_none() {
             return;
         }
-        for (node, number) in reply.directories().iter().flat_map(|shown| shown.iter(cluster)) {
+        for (node, number) in reply.directories.iter().flat_map(|shown| shown.iter(cluster)) {
             if node != self.config.node {
                 self.directories.known.raise(cluster, node, number);
             } else if number > self.directories.known.of(cluster, node) {
@@ -110,7 +109,7 @@ impl Relay {
     pub(super) fn is_reply_superseded(&self, node: NodeId, reply: &ProbeReply) -> bool {
         let cluster = self.cluster();
         let newest = self.directories.known.of(cluster, node);
-        reply.directories().is_some_and(|shown| shown.of(cluster, node) < newest)
+        reply.directories.as_ref().is_some_and(|shown| shown.of(cluster, node) < newest)
     }
 
     /// Returns whether a message of Raft with the number `directory` is from a former directory.
@@ -118,18 +117,13 @@ impl Relay {
         if directory >= self.directories.known.of(self.cluster(), node) {
             return false;
         }
-        // A node that was rolled back to an older version sends no numbers.
-        self.peer(node).is_none_or(|peer| peer.reply.directories().is_some())
+        // A node that has no place to store numbers sends none.
+        self.peer(node).is_none_or(|peer| peer.reply.directories.is_some())
     }
 
-    /// Returns the number for a message of Raft to `node`. It is 0 for an older node.
-    pub(super) fn directory_shown_to(&self, node: NodeId) -> u64 {
-        let number = self.directories.known.of(self.cluster(), self.config.node);
-        let reads_numbers = || {
-            self.identity.as_ref().is_some_and(Identity::is_random)
-                || self.peer(node).is_some_and(|peer| peer.reply.details.is_some())
-        };
-        if number > 0 && reads_numbers() { number } else { 0 }
+    /// Returns the number of this node's directory, which each message of Raft carries.
+    pub(super) fn own_directory(&self) -> u64 {
+        self.directories.known.of(self.cluster(), self.config.node)
     }
 
     fn store_directories(&mut self) {

@@ -14,7 +14,6 @@ use super::{Delivery, Event, Relay};
 use crate::error::WriteError;
 use crate::protocol::entry::Member;
 use crate::protocol::header::Header;
-use crate::protocol::identity::Identity;
 use crate::protocol::requests::Request;
 
 /// The members that the cluster should have, and the addresses of all nodes.
@@ -99,7 +98,7 @@ impl Members {
     }
 
     /// Returns the desired members that `membership` lacks.
-    pub(super) fn joiners(&self, membership: &Membership) -> impl Iterator<Item = NodeId> {
+    fn joiners(&self, membership: &Membership) -> impl Iterator<Item = NodeId> {
         let added = self.desired.values().filter(|member| member.is_added);
         added.map(|member| member.node).filter(|node| !membership.contains(*node))
     }
@@ -231,8 +230,7 @@ impl Relay {
 
     /// Begins at most one change that brings the membership of Raft closer to the desired one.
     fn begin_next_change(&mut self) {
-        let unproven: Vec<NodeId> = self.unproven_joiners().collect();
-        for member in self.members.desired.values().filter(|it| !unproven.contains(&it.node)) {
+        for member in self.members.desired.values() {
             let Some(change) = needed_change(self.raft.membership(), member) else { continue };
             // An error means that another change is in progress, or that the change is impossible
             // at present. The next tick tries again.
@@ -275,11 +273,8 @@ impl Relay {
     }
 
     /// Stops dialing removed nodes, whose machines may serve another cluster by now. A removed node
-    /// dials the members itself, unless it runs an older version.
+    /// dials the members itself.
     fn forget_removed(&mut self) {
-        if !self.identity.as_ref().is_some_and(Identity::is_random) {
-            return;
-        }
         let Members { desired, addresses, changed_addresses, .. } = &mut self.members;
         for Member { node, is_added, .. } in desired.values() {
             if *is_added || self.raft.membership().contains(*node) {
@@ -323,6 +318,7 @@ const SILENT_TIMEOUTS: u32 = 10;
 mod tests {
     use super::*;
     use crate::protocol::header::Label;
+    use crate::protocol::identity::Identity;
 
     #[test]
     fn the_newest_address_counts_after_a_restart() {
@@ -330,12 +326,8 @@ mod tests {
         // The address has changed after the snapshot was begun, and before it was written.
         let mut label = Label::of(Identity::draw(7, None));
         label.addresses.insert(NodeId(2), "first".to_owned());
-        let header = Header {
-            label,
-            members: [(NodeId(2), member("first"))].into(),
-            max_clients: 1,
-            is_version_2: true,
-        };
+        let header =
+            Header { label, members: [(NodeId(2), member("first"))].into(), max_clients: 1 };
 
         let mut members = Members::default();
         members.learn_entry(Index(1), member("first"));

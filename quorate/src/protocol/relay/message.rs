@@ -4,29 +4,27 @@
 //! message   u64 cluster | u8 kind | body
 //!
 //! kind                 body
-//!   1  raft            as `raft::Message` writes it
-//! 128  requests        varint count | entry as `Bytes`, ..
-//! 129  probe           u64 number
-//! 130  probe reply     u64 number | u64 term | u64 last index | varint count | member, ..
-//! 131  probe reply     the same | details
-//! 132  trial           request | command as `Bytes`
-//! 133  trial reply     request | u8 0 accepted; u8 1 refused | reason; u8 2 | echo as `Bytes`
-//! 134  transfer        u64 term | u8 0 for any voter, or u8 1 and u64 node
-//! 135  raft            varint number of the directory of the sender, above 0 | as for kind 1
-//! 136  copy            as in `copies/message.rs`
-//! 137  probe reply     as kind 131 | u8 whether it holds entries back; belongs to version 3
+//!   2  raft            varint number of the directory of the sender | `raft::Message`
+//!   3  requests        varint count | entry as `Bytes`, ..
+//!   4  probe           u64 number
+//!   5  probe reply     see below
+//!   6  trial           request | command as `Bytes`
+//!   7  trial reply     request | u8 0 accepted; u8 1 refused | reason; u8 2 | echo as `Bytes`
+//!   8  transfer        u64 term | u8 0 for any voter, or u8 1 and u64 node
+//!   9  copy            as in `copies/message.rs`
 //!
-//! member    as in an entry; 1 = votes, 0 = does not vote
-//! details   credentials | u64 last term | u64 program | u8 can vote | u64 applied | check
+//! reply     u64 number | u64 term | u64 last index | varint count | member, ..
+//!           | credentials | u64 last term | u64 program | u8 can vote | u64 applied | check
 //!           | varint count | u64 index and u64 term of a skipped entry, ..
-//!           | u8 0, or u8 1 and the numbers of `directory_numbers.rs`
+//!           | u8 0, or u8 1 and the numbers of `directory_numbers.rs` | u8 holds entries
+//! member    as in an entry; 1 = votes, 0 = does not vote
 //! check     u8 0 replaying; u8 1 wanted; u8 2 running | u64 index;
 //!           u8 3 done | u64 index | u8 0, or u8 1 and u64 fingerprint
 //! request   u8 1 if of a client | u128 sender | u64 number
 //! ```
 //!
-//! Kinds 131 to 136 belong to version 2. Older nodes drop them, and get only a transfer.
-//! The cluster is 0 if the sender is empty. Integers are little-endian.
+//! The cluster is 0 if the sender is empty. Integers are little-endian. Release 0.1 has the kinds 1
+//! and 128 to 137, so the two releases understand no message of each other.
 
 #[cfg(test)]
 mod tests;
@@ -81,6 +79,8 @@ pub(super) enum Body {
         term: Term,
         to: Option<NodeId>,
     },
+    /// Any message of release 0.1. It is only received.
+    OfRelease01,
 }
 
 /// The result of reading the command of another binary.
@@ -104,17 +104,7 @@ pub(super) struct ProbeReply {
     /// The members of the cluster, or the initial members if the node is empty. Those that are not
     /// marked as added do not vote.
     pub(super) members: Vec<Member>,
-    /// `None` if the sender or the receiver knows only version 1.
-    pub(super) details: Option<Details>,
-}
-
-/// The part of a probe reply that version 2 of the formats adds.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Details {
-    /// Whether both nodes know version 3: they read values such as `Some(None)`, and answer
-    /// compatibility checks while they are empty. The kind of the message carries this.
-    pub(super) is_version_3: bool,
-    /// Whether the log has no room for further entries. Only version 3 carries this.
+    /// Whether the log has no room for further entries.
     pub(super) holds_entries: bool,
     pub(super) credentials: Credentials,
     /// The term of the last entry.
@@ -148,12 +138,8 @@ impl Wire for Message {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u64_le(self.cluster);
         match &self.body {
-            Body::Raft { directory: 0, message } => {
-                out.put_u8(RAFT);
-                message.encode(out);
-            }
             Body::Raft { directory, message } => {
-                out.put_u8(NUMBERED_RAFT);
+                out.put_u8(RAFT);
                 varint::put(*directory, out);
                 message.encode(out);
             }
@@ -166,11 +152,7 @@ impl Wire for Message {
                 out.put_u64_le(*number);
             }
             Body::ProbeReply(reply) => {
-                out.put_u8(match reply.details {
-                    Some(Details { is_version_3: true, .. }) => VERSION_3_REPLY,
-                    Some(_) => DETAILED_REPLY,
-                    None => PROBE_REPLY,
-                });
+                out.put_u8(PROBE_REPLY);
                 reply.encode(out);
             }
             Body::Trial { request, command } => {
@@ -192,15 +174,15 @@ impl Wire for Message {
                 out.put_u64_le(term.0);
                 encode_option(to.map(|node| node.0), out);
             }
+            Body::OfRelease01 => out.put_u8(1),
         }
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let cluster = input.try_get_u64_le()?;
         let body = match input.try_get_u8()? {
-            RAFT => Body::Raft { directory: 0, message: raft::Message::decode(input)? },
-            NUMBERED_RAFT => Body::Raft {
-                directory: varint::take_positive("directory", input)?,
+            RAFT => Body::Raft {
+                directory: varint::take("directory", input)?,
                 message: raft::Message::decode(input)?,
             },
             REQUESTS => {
@@ -211,17 +193,7 @@ impl Wire for Message {
                 Body::Requests(entries)
             }
             PROBE => Body::Probe { number: input.try_get_u64_le()? },
-            PROBE_REPLY => Body::ProbeReply(Box::new(ProbeReply::decode_without_details(input)?)),
-            kind @ (DETAILED_REPLY | VERSION_3_REPLY) => {
-                let mut reply = ProbeReply::decode_without_details(input)?;
-                let mut details = Details::decode(input)?;
-                if kind == VERSION_3_REPLY {
-                    details.is_version_3 = true;
-                    details.holds_entries = decode_flag("holds entries", input)?;
-                }
-                reply.details = Some(details);
-                Body::ProbeReply(Box::new(reply))
-            }
+            PROBE_REPLY => Body::ProbeReply(Box::new(ProbeReply::decode(input)?)),
             TRIAL => {
                 Body::Trial { request: decode_request(input)?, command: Bytes::decode(input)? }
             }
@@ -234,44 +206,22 @@ impl Wire for Message {
                 term: Term(input.try_get_u64_le()?),
                 to: decode_option("target", input)?.map(NodeId),
             },
+            1 | 128..=137 => {
+                input.clear();
+                Body::OfRelease01
+            }
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
         Ok(Self { cluster, body })
     }
 }
 
-impl ProbeReply {
-    pub(super) fn directories(&self) -> Option<&DirectoryNumbers> {
-        self.details.as_ref()?.directories.as_ref()
-    }
-
+impl Wire for ProbeReply {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u64_le(self.number);
         out.put_u64_le(self.term.0);
         out.put_u64_le(self.last_index.0);
         encode_list(&self.members, out);
-        if let Some(details) = &self.details {
-            details.encode(out);
-            if details.is_version_3 {
-                out.put_u8(details.holds_entries.into());
-            }
-        }
-    }
-
-    fn decode_without_details(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let number = input.try_get_u64_le()?;
-        let term = Term(input.try_get_u64_le()?);
-        let last_index = Index(input.try_get_u64_le()?);
-        let mut members = Vec::new();
-        for _ in 0..varint::take_count("members", 10, input)? {
-            members.push(Member::decode(input)?);
-        }
-        Ok(Self { number, term, last_index, members, details: None })
-    }
-}
-
-impl Wire for Details {
-    fn encode(&self, out: &mut BytesMut) {
         self.credentials.encode(out);
         out.put_u64_le(self.last_term.0);
         out.put_u64_le(self.program);
@@ -287,29 +237,28 @@ impl Wire for Details {
         if let Some(directories) = &self.directories {
             directories.encode(out);
         }
+        out.put_u8(self.holds_entries.into());
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let mut details = Self {
-            is_version_3: false,
-            holds_entries: false,
+        Ok(Self {
+            number: input.try_get_u64_le()?,
+            term: Term(input.try_get_u64_le()?),
+            last_index: Index(input.try_get_u64_le()?),
+            members: decode_members(input)?,
             credentials: Credentials::decode(input)?,
             last_term: Term(input.try_get_u64_le()?),
             program: input.try_get_u64_le()?,
             can_vote: decode_flag("can vote", input)?,
             applied: Index(input.try_get_u64_le()?),
             check: Check::decode(input)?,
-            skips: Vec::new(),
-            directories: None,
-        };
-        for _ in 0..varint::take_count("skips", 16, input)? {
-            let index = Index(input.try_get_u64_le()?);
-            details.skips.push(LogId { term: Term(input.try_get_u64_le()?), index });
-        }
-        if decode_flag("directories", input)? {
-            details.directories = Some(DirectoryNumbers::decode(input)?);
-        }
-        Ok(details)
+            skips: decode_skips(input)?,
+            directories: match decode_flag("directories", input)? {
+                true => Some(DirectoryNumbers::decode(input)?),
+                false => None,
+            },
+            holds_entries: decode_flag("holds entries", input)?,
+        })
     }
 }
 
@@ -376,6 +325,20 @@ fn encode_list(items: &[impl Wire], out: &mut BytesMut) {
     }
 }
 
+fn decode_members(input: &mut Bytes) -> Result<Vec<Member>, DecodeError> {
+    let count = varint::take_count("members", 10, input)?;
+    (0..count).map(|_| Member::decode(input)).collect()
+}
+
+fn decode_skips(input: &mut Bytes) -> Result<Vec<LogId>, DecodeError> {
+    let mut skips = Vec::new();
+    for _ in 0..varint::take_count("skips", 16, input)? {
+        let index = Index(input.try_get_u64_le()?);
+        skips.push(LogId { term: Term(input.try_get_u64_le()?), index });
+    }
+    Ok(skips)
+}
+
 fn encode_request(request: Request, out: &mut BytesMut) {
     out.put_u8((request.group == Group::Client).into());
     out.put_u128_le(request.sender);
@@ -420,18 +383,16 @@ impl fmt::Display for Message {
             }
             Body::Transfer { term, to: Some(to) } => write!(f, "Transfer term={term} to={to}"),
             Body::Transfer { term, to: None } => write!(f, "Transfer term={term}"),
+            Body::OfRelease01 => f.write_str("a message of release 0.1"),
         }
     }
 }
 
-const RAFT: u8 = 1;
-const REQUESTS: u8 = 128;
-const PROBE: u8 = 129;
-const PROBE_REPLY: u8 = 130;
-const DETAILED_REPLY: u8 = 131;
-const TRIAL: u8 = 132;
-const TRIAL_REPLY: u8 = 133;
-const TRANSFER: u8 = 134;
-const NUMBERED_RAFT: u8 = 135;
-const COPY: u8 = 136;
-const VERSION_3_REPLY: u8 = 137;
+const RAFT: u8 = 2;
+const REQUESTS: u8 = 3;
+const PROBE: u8 = 4;
+const PROBE_REPLY: u8 = 5;
+const TRIAL: u8 = 6;
+const TRIAL_REPLY: u8 = 7;
+const TRANSFER: u8 = 8;
+const COPY: u8 = 9;

@@ -24,7 +24,6 @@ use quorate_core::{Instant, NodeId};
 use super::content::{Content, LONG};
 use super::lane::{Lane, RoundTrip};
 use super::message::Body;
-use super::somes::Support;
 use super::vetting::Vetting;
 use super::{Delivery, Relay};
 use crate::error::WriteError;
@@ -422,17 +421,8 @@ impl Relay {
         let is_leader = self.is_leader();
         while let Some((request, open)) = self.open.next(self.limits.sent_bytes, is_leader) {
             let is_approved = open.is_approved;
-            let mut content = open.content.clone();
-            match content.has_somes().then(|| self.support_for_somes()) {
-                // All requests wait, for at most an election timeout.
-                Some(Support::Pending) => return None,
-                Some(Support::NotAll) => {
-                    content.drop_somes();
-                    self.open.all.get_mut(&request)?.content = content.clone();
-                }
-                Some(Support::All) | None => {}
-            }
-            if is_approved || !self.needs_vetting(&content, are_all_trusted) {
+            let content = open.content.clone();
+            if is_approved || !content.needs_vetting(are_all_trusted) {
                 return Some((request, self.open.entry(request, &content)));
             }
             self.begin_vetting(request);

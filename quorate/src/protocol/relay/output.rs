@@ -115,8 +115,6 @@ pub enum Event {
     Removed,
     /// The identity of the cluster is durable in this node.
     Identified(Identity),
-    /// All members read version 2 of the formats.
-    Upgraded,
     /// This node again has every entry that it has acknowledged.
     DoubtEnded,
     /// The cluster was recovered without this node.
@@ -194,7 +192,6 @@ impl fmt::Display for Event {
             Self::Address { node, address } => write!(f, "Address {node} {address}"),
             Self::Removed => f.write_str("Removed"),
             Self::Identified(identity) => write!(f, "Identified {:#x}", identity.id),
-            Self::Upgraded => f.write_str("Upgraded"),
             Self::DoubtEnded => f.write_str("DoubtEnded"),
             Self::Replaced => f.write_str("Replaced"),
             Self::Yielded { node, cluster } => write!(f, "Yielded to {node} of {cluster:#x}"),

@@ -5,16 +5,13 @@
 //!
 //! The numbers of probes rise from a random value in each generation. A node therefore recognizes
 //! replies to its earlier generations, and notices that a peer has restarted.
-//!
-//! The highest bit of the number asks for a reply in version 2 of the formats, and the next bit
-//! for version 3. Older nodes never set them, so each side gets a reply that it can read.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_consensus::{Index, LogId, Membership};
 use quorate_core::{Instant, NodeId, Output, WriteId};
 
-use super::message::{Body, Details, Message, ProbeReply};
+use super::message::{Body, Message, ProbeReply};
 use super::{Contact, Relay};
 use crate::admin::status::Reason;
 use crate::protocol::entry::Member;
@@ -72,8 +69,8 @@ struct HeldReply {
 
 impl Probes {
     pub(super) const fn new(random: u64, now: Instant) -> Self {
-        // The third bit is clear, so that the number never overflows.
-        let number = WANTS_DETAILS | WANTS_VERSION_3 | (random >> 3);
+        // The highest bit is clear, so that the number never overflows.
+        let number = random >> 1;
         Self {
             first_number: number,
             number,
@@ -107,9 +104,9 @@ impl Peer {
         self.reply.number > self.last_outdated_reply
     }
 
-    /// Returns whether the peer can vote. An older node counts as able if it has entries.
+    /// Returns whether the peer can vote.
     pub(super) fn can_vote(&self) -> bool {
-        self.has_entries() && self.reply.details.as_ref().is_none_or(|details| details.can_vote)
+        self.has_entries() && self.reply.can_vote
     }
 
     /// Returns whether the peer has `node` among its members.
@@ -128,19 +125,9 @@ impl Peer {
         membership
     }
 
-    /// Returns the last entry. For an older node, its current term stands in as an upper bound.
-    pub(super) fn last(&self) -> LogId {
-        let term = self.reply.details.as_ref().map_or(self.reply.term, |it| it.last_term);
-        LogId { term, index: self.reply.last_index }
-    }
-
-    pub(super) fn is_version_3(&self) -> bool {
-        self.reply.details.as_ref().is_some_and(|details| details.is_version_3)
-    }
-
-    /// Returns the hash of the binary, or `None` for an older node.
-    pub(super) fn program(&self) -> Option<u64> {
-        self.reply.details.as_ref().map(|details| details.program)
+    /// Returns the last entry.
+    pub(super) const fn last(&self) -> LogId {
+        LogId { term: self.reply.last_term, index: self.reply.last_index }
     }
 }
 
@@ -163,13 +150,6 @@ impl Relay {
             || self.contacts.has_failed_since(node, heard_at.unwrap_or(self.started_at))
     }
 
-    /// Returns whether `node` is silent although it has been probed for an election timeout. A dial
-    /// may have failed just before a new member was started.
-    pub(super) fn ignores_probes(&self, node: NodeId) -> bool {
-        let probed_for = self.now.saturating_duration_since(self.first_probed_at(node));
-        probed_for >= self.config.election_timeout.end && self.is_silent(node)
-    }
-
     /// Returns the time from which `node` could have replied.
     fn first_probed_at(&self, node: NodeId) -> Instant {
         match self.probes.probed_since.get(&node) {
@@ -187,7 +167,7 @@ impl Relay {
 
     /// Returns the members that last ran another binary.
     pub(super) fn other_programs(&self) -> impl Iterator<Item = NodeId> {
-        let differs = |peer: &Peer| peer.program() != Some(self.program);
+        let differs = |peer: &Peer| peer.reply.program != self.program;
         self.other_members().filter(move |node| self.peer(*node).is_some_and(differs))
     }
 
@@ -206,21 +186,10 @@ impl Relay {
     }
 
     pub(super) fn handle_probe(&mut self, from: NodeId, number: u64) {
-        let wants_details = number & WANTS_DETAILS != 0;
-        // An older node cannot belong to a cluster with a random identity.
-        if !wants_details && self.identity.as_ref().is_some_and(Identity::is_random) {
-            let reason = Reason::OldVersion;
-            self.note_contact(Contact::Refused { node: from, is_dialed: false, reason });
-            return;
-        }
         let probes = &mut self.probes;
         // A probe above the limit is dropped. Its sender probes again.
         if probes.unanswered.len() + probes.held.len() < UNANSWERED_MAX {
             probes.unanswered.push(ReceivedProbe { from, number });
-        }
-        // The numbers of older nodes do not show a restart.
-        if !wants_details {
-            return;
         }
         let Some(peer) = probes.peers.get_mut(&from) else { return };
         if peer.last_probe.is_some_and(|last| last.abs_diff(number) > PROBES_IN_GENERATION_MAX) {
@@ -232,28 +201,22 @@ impl Relay {
         peer.last_probe = Some(number);
     }
 
-    pub(super) fn handle_probe_reply(&mut self, from: NodeId, cluster: u64, reply: ProbeReply) {
+    pub(super) fn handle_probe_reply(&mut self, from: NodeId, reply: ProbeReply) {
         let is_own = (self.probes.first_number..=self.probes.number).contains(&reply.number);
         let is_outdated = self.peer(from).is_some_and(|peer| peer.reply.number >= reply.number);
         // The reply is for an earlier generation of this node, or a newer one has overtaken it.
         if !is_own || is_outdated {
             return;
         }
-        let credentials = match &reply.details {
-            Some(details) => Some(details.credentials.clone()),
-            // Without entries, an older node knows the cluster only from its configuration.
-            None if cluster == 0 || reply.last_index == Index::ZERO => None,
-            None => Some(Credentials::Member(Identity::computed(cluster))),
-        };
-        if let Err(contact) = self.admit_reply(from, credentials.as_ref()) {
+        if let Err(contact) = self.admit_reply(from, &reply.credentials) {
             self.foreign_messages += 1;
             self.probes.peers.remove(&from);
             self.note_contact(contact);
             return;
         }
-        let identity = match credentials {
-            Some(Credentials::Member(identity)) => Some(identity),
-            Some(Credentials::Empty { .. }) | None => None,
+        let identity = match &reply.credentials {
+            Credentials::Member(identity) => Some(identity.clone()),
+            Credentials::Empty { .. } => None,
         };
         let earlier = self.probes.peers.remove(&from);
         if identity.is_some() && self.is_reply_superseded(from, &reply) {
@@ -264,9 +227,8 @@ impl Relay {
         self.learn_directories(&reply);
         let acknowledged = self.probes.acknowledged.get(&from).copied().unwrap_or_default();
         // A peer that cannot vote has noticed the loss itself, and is catching up.
-        let has_lost_entries = reply.number == self.probes.number
-            && reply.last_index < acknowledged
-            && reply.details.as_ref().is_some_and(|details| details.can_vote);
+        let has_lost_entries =
+            reply.number == self.probes.number && reply.last_index < acknowledged && reply.can_vote;
         self.contacts.forget(from);
         let peer = Peer {
             has_lost_entries,
@@ -318,7 +280,6 @@ impl Relay {
 
     fn probed_nodes(&self) -> BTreeSet<NodeId> {
         let mut nodes: BTreeSet<NodeId> = self.other_members().collect();
-        nodes.extend(self.unproven_joiners());
         if self.needs_replies() || self.raft.membership().is_empty() {
             nodes.extend(self.other_addresses());
         }
@@ -342,7 +303,7 @@ impl Relay {
             (Some(bootstrap), None) => {
                 bootstrap.clusters_seen.remove(&from);
             }
-            // An older version has written the records of this node, which lack the identity.
+            // The records of this node are from before release 0.1.0, and lack the identity.
             (None, Some(identity)) if self.identity.is_none() && peer.has_entries() => {
                 self.identity = Some(identity.clone());
                 self.announce_identity();
@@ -365,8 +326,11 @@ impl Relay {
             }
         };
         let status = self.raft.status();
-        let details = (number & WANTS_DETAILS != 0).then(|| Details {
-            is_version_3: number & WANTS_VERSION_3 != 0,
+        ProbeReply {
+            number,
+            term: status.term,
+            last_index: status.last_index,
+            members,
             holds_entries: self.must_hold_entries(),
             credentials: self.credentials(),
             last_term: self.raft.term_at(status.last_index).unwrap_or(status.term),
@@ -376,8 +340,7 @@ impl Relay {
             check: self.checks.own,
             skips: self.valid_notes(),
             directories: self.directories.stored.clone(),
-        });
-        ProbeReply { number, term: status.term, last_index: status.last_index, members, details }
+        }
     }
 
     pub(crate) fn credentials(&self) -> Credentials {
@@ -393,11 +356,6 @@ impl Relay {
     }
 }
 
-/// The bit of a probe's number that asks for the details of version 2.
-const WANTS_DETAILS: u64 = 1 << 63;
-
-const WANTS_VERSION_3: u64 = 1 << 62;
-
 /// Two numbers that differ by more are from different generations.
 const PROBES_IN_GENERATION_MAX: u64 = 1 << 32;
 
@@ -406,13 +364,3 @@ pub(crate) const PROBES_IN_TIMEOUT: u32 = 3;
 
 /// The number of replies that may wait for a slow disk.
 const UNANSWERED_MAX: usize = 1024;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_requests_in_the_number_of_a_probe_keep_their_bits() {
-        assert_eq!([WANTS_DETAILS, WANTS_VERSION_3].map(u64::trailing_zeros), [63, 62]);
-    }
-}

@@ -17,9 +17,8 @@ use quorate_consensus::raft::{self, SnapshotError};
 use quorate_consensus::{Entry, Index};
 use quorate_core::{Instant, SplitMix64};
 
-use super::somes::Support;
 use super::{Delivery, Limits, Relay, Unwritten};
-use crate::codec::{Form, Prefixes};
+use crate::codec::Form;
 use crate::protocol::header::Label;
 use crate::state::replicated::Encoding;
 
@@ -201,7 +200,7 @@ impl Relay {
 
     fn handle_encoding_error(&mut self, error: String) {
         // The state may round-trip in another form.
-        if let Some(next) = self.saving.form.next(self.prefixes()) {
+        if let Some(next) = self.saving.form.next() {
             self.saving.form = next;
             self.check_snapshot();
             return;
@@ -247,13 +246,9 @@ impl Relay {
         if self.delivered <= snapshot_index || (may_wait && self.should_postpone_snapshot()) {
             return;
         }
-        // A snapshot without the list would lose values that the other members keep.
-        if self.support_for_somes() == Support::Pending {
-            return;
-        }
         let Some(identity) = self.identity.clone() else { return };
         let label = Label { identity, addresses: self.members.addresses.clone() };
-        let encoding = Encoding { label, form: self.saving.form, prefixes: self.prefixes() };
+        let encoding = Encoding { label, form: self.saving.form };
         self.saving.stage = Stage::Encoding;
         self.saving.encoded_bytes = self.saving.unsaved_bytes;
         self.saving.compact_to = self.saving.last_droppable;
@@ -289,16 +284,6 @@ impl Relay {
         {
             self.saving.stage = Stage::Refilling { piece_bytes };
             self.deliver(Delivery::RefillDue { rest, min_bytes });
-        }
-    }
-
-    fn prefixes(&self) -> Prefixes {
-        if !self.is_upgraded {
-            Prefixes::Forbidden
-        } else if self.support_for_somes() == Support::All {
-            Prefixes::WithSomes
-        } else {
-            Prefixes::Allowed
         }
     }
 

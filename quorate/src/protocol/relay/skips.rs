@@ -69,8 +69,8 @@ impl Relay {
         let Some(held) = self.skips.held.as_ref().filter(|held| !held.is_refused) else { return };
         let id = held.entry.id();
         let has_applied = |node: &NodeId| {
-            let details = self.peer(*node).and_then(|peer| peer.reply.details.as_ref());
-            details.is_some_and(|it| it.applied >= id.index && !it.skips.contains(&id))
+            let reply = self.peer(*node).map(|peer| &peer.reply);
+            reply.is_some_and(|it| it.applied >= id.index && !it.skips.contains(&id))
         };
         // Skipping an entry that a member has applied would make the states differ.
         let own = self.has_store_applied(id.index).then_some(self.config.node);
@@ -112,8 +112,8 @@ impl Relay {
     }
 
     fn has_note(&self, node: NodeId, id: LogId) -> bool {
-        let details = self.peer(node).and_then(|peer| peer.reply.details.as_ref());
-        node == self.config.node || details.is_some_and(|details| details.skips.contains(&id))
+        node == self.config.node
+            || self.peer(node).is_some_and(|peer| peer.reply.skips.contains(&id))
     }
 
     fn skip(&mut self) {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use quorate_consensus::raft::{self, Raft, Record, Recovered, RestoreError};
 use quorate_consensus::{Index, LogId, Membership, Term};
-use quorate_core::{Instant, NodeId, SplitMix64, StorageError};
+use quorate_core::{Instant, SplitMix64, StorageError};
 
 use super::announcements::Announcements;
 use super::bootstrap::Bootstrap;
@@ -59,8 +59,6 @@ pub struct Notes {
     pub known_commit: LogId,
     /// Whether the directory has ever lost its log. The node then bootstraps no cluster.
     pub has_lost_log: bool,
-    /// The peers whose claims the directory has. Release 0.1.1 makes none.
-    pub claimants: Vec<NodeId>,
 }
 
 /// Sizes that are constants outside of tests.
@@ -217,8 +215,6 @@ impl Relay {
             applied: Index::ZERO,
             is_progress_requested: false,
             is_state_busy: false,
-            is_upgraded: false,
-            known_in_version_3: notes.claimants,
             working: Working::new(now),
             is_disk_full: false,
             stopping: Stopping::No,

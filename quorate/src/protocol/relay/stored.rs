@@ -22,8 +22,6 @@ pub(super) struct Stored {
     pub(super) owner: Option<NodeId>,
     /// Without a hard state, a node has sent no message of a cluster, and counts as empty.
     pub(super) has_hard_state: bool,
-    /// Whether an entry or a snapshot needs version 2 of the formats.
-    pub(super) has_version_2: bool,
     /// The write of the first hard state; 0 if an earlier generation has written it.
     first_hard_state: WriteId,
     /// The write of the first term above 0, after which the node never counts as empty again.
@@ -64,7 +62,6 @@ impl Stored {
                 for entry in entries {
                     let Payload::Data(data) = &entry.payload else { continue };
                     let Ok(decoded) = Entry::decode(&mut data.clone()) else { continue };
-                    self.has_version_2 |= decoded.needs_version_2();
                     match decoded {
                         Entry::Member(_, member) => members.learn_entry(entry.index, member),
                         Entry::Cluster(id) => self.learn_identity(Identity::computed(id)),
@@ -78,8 +75,6 @@ impl Stored {
                 if *offset == 0 {
                     self.unfinished_snapshot = 0;
                     if let Ok(Some(header)) = Header::decode(&mut data.clone()) {
-                        // A label always has version 2, and is never sent.
-                        self.has_version_2 |= header.is_version_2 && meta.last.index > Index::ZERO;
                         members.learn_snapshot(meta.last.index, &header);
                         self.learn_header(header.label.identity, meta.last.index, meta.writer);
                     }
@@ -163,7 +158,6 @@ impl Relay {
         self.notify(Event::Identified(identity.clone()));
         self.stored.is_announced = true;
         self.probes.is_due = true;
-        self.check_upgrade();
         self.check_first_election();
     }
 

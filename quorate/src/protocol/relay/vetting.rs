@@ -3,7 +3,6 @@
 //! | request | condition |
 //! |---|---|
 //! | a command | every member that runs another version can read it without loss |
-//! | a form of version 2 | no member runs an older version of this crate |
 //! | a removal or demotion | the remaining voters that answer are a majority |
 //!
 //! The first condition is the *compatibility check*, called `Trial` in names. The documentation of
@@ -15,8 +14,7 @@ use quorate_core::{Instant, NodeId};
 
 use super::message::{Body, TrialResult};
 use super::probes::Peer;
-use super::{Content, Delivery, Event, Relay};
-use crate::codec;
+use super::{Content, Delivery, Relay};
 use crate::error::WriteError;
 use crate::protocol::entry::Member;
 use crate::protocol::requests::Request;
@@ -49,18 +47,27 @@ enum Verdict {
 /// Whether a member is known to read the commands of this node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Reader {
-    /// It has the same binary, or an older version of this crate, which knows no compatibility
-    /// checks.
+    /// It has the same binary.
     Trusted,
     /// It has another binary.
     Different,
     /// Its binary will be known soon.
     Unknown,
-    /// It has another binary, and was empty at its last reply. It runs release 0.1.1, which answers
-    /// no compatibility check until it has joined.
-    Empty,
     /// It is silent, and its last known binary is not trusted.
     Absent,
+}
+
+impl Content {
+    /// Returns whether this request must be vetted before it is proposed.
+    pub(super) const fn needs_vetting(&self, are_all_trusted: bool) -> bool {
+        match self {
+            // Some member may run another binary, so the command needs compatibility checks.
+            Self::Command(_) | Self::Batch(_) => !are_all_trusted,
+            // A removal must leave a working majority, unless it is forced.
+            Self::Member { member, is_forced } => !member.is_voter() && !*is_forced,
+            Self::MaxClients(_) => false,
+        }
+    }
 }
 
 impl Relay {
@@ -69,35 +76,9 @@ impl Relay {
         self.send(writer, Body::TrialReply { request, result });
     }
 
-    /// Notes once that all members read version 2 of the formats. Older binaries cannot return
-    /// afterwards.
-    pub(super) fn check_upgrade(&mut self) {
-        if self.is_upgraded || !self.is_identified() {
-            return;
-        }
-        // The members are only known once the node has caught up.
-        if self.is_in_version_2() || (self.reads.is_current && self.old_member().is_none()) {
-            self.is_upgraded = true;
-            self.notify(Event::Upgraded);
-        }
-    }
-
     /// Returns whether a command needs no compatibility check, because all members are trusted.
     pub(super) fn are_all_trusted(&self) -> bool {
         self.other_members().all(|node| self.reader(node) == Reader::Trusted)
-    }
-
-    /// Returns whether `content` must be vetted before it is proposed.
-    pub(super) fn needs_vetting(&self, content: &Content, are_all_trusted: bool) -> bool {
-        match content {
-            // Some member may run another binary, so the command needs compatibility checks.
-            Content::Command(_) | Content::Batch(_) if !are_all_trusted => true,
-            _ if self.begins_version_2(content) => true,
-            Content::Batch(_) | Content::Version2 => false,
-            // A removal must leave a working majority, unless it is forced.
-            Content::Member { member, is_forced } => !member.is_voter() && !is_forced,
-            Content::Command(_) | Content::MaxClients(_) => self.needs_upgrade(content),
-        }
     }
 
     /// Begins to vet the open `request`.
@@ -108,10 +89,8 @@ impl Relay {
             trials: BTreeMap::new(),
             accepted: BTreeSet::new(),
         };
-        // A removal needs fresh replies of the remaining voters, and a new form those of all.
-        let needs_replies =
-            |it: &Content| matches!(it, Content::Member { .. }) || self.begins_version_2(it);
-        if self.open.content(request).is_some_and(needs_replies) {
+        // A removal needs fresh replies of the remaining voters.
+        if matches!(self.open.content(request), Some(Content::Member { .. })) {
             self.probes.is_due = true;
         }
         self.open.begin_vetting(request, vetting);
@@ -156,74 +135,16 @@ impl Relay {
 
     fn vet(&mut self, request: Request) {
         let Some(content) = self.open.content(request).cloned() else { return };
-        let verdict = match self.vet_version(request, &content) {
-            Verdict::Pass => match &content {
-                Content::Command(_) | Content::Batch(_) => self.vet_commands(request, &content),
-                Content::Member { member, .. } => self.vet_removal(request, member),
-                Content::MaxClients(_) | Content::Version2 => Verdict::Pass,
-            },
-            other => other,
+        let verdict = match &content {
+            Content::Command(_) | Content::Batch(_) => self.vet_commands(request, &content),
+            Content::Member { member, .. } => self.vet_removal(request, member),
+            Content::MaxClients(_) => Verdict::Pass,
         };
         match verdict {
             Verdict::Pass => self.open.approve(request),
             Verdict::Wait => {}
             Verdict::Refuse(error) => self.end(request, error),
         }
-    }
-
-    /// Passes if all members read the form of `content`.
-    fn vet_version(&self, request: Request, content: &Content) -> Verdict {
-        if self.needs_upgrade(content) {
-            return self.vet_upgrade();
-        }
-        if !self.begins_version_2(content) {
-            return Verdict::Pass;
-        }
-        let Some(vetting) = self.open.vetted.get(&request) else { return Verdict::Wait };
-        match self.have_all_shown_version_2(vetting.after_probe) {
-            // The members are only known once the node has caught up.
-            Ok(true) if self.reads.is_current => Verdict::Pass,
-            Ok(_) => Verdict::Wait,
-            Err(error) => Verdict::Refuse(error),
-        }
-    }
-
-    /// Returns whether `content` would be the first entry that older nodes cannot read.
-    fn begins_version_2(&self, content: &Content) -> bool {
-        let is_new = match content {
-            Content::Batch(_) | Content::Version2 => true,
-            Content::Member { member, .. } => member.is_reader,
-            Content::Command(_) | Content::MaxClients(_) => false,
-        };
-        is_new && !self.is_in_version_2()
-    }
-
-    /// Returns whether `content` needs version 2 of the formats, which some member may not read.
-    fn needs_upgrade(&self, content: &Content) -> bool {
-        if self.is_upgraded {
-            return false;
-        }
-        match content {
-            Content::Command(command) => codec::has_prefix(command),
-            Content::Member { .. } | Content::Batch(_) | Content::Version2 => false,
-            Content::MaxClients(_) => true,
-        }
-    }
-
-    /// Returns a member that has not shown that it reads version 2 of the formats.
-    fn old_member(&self) -> Option<NodeId> {
-        self.other_members().find(|node| self.peer(*node).is_none_or(|it| it.program().is_none()))
-    }
-
-    /// Refuses a request in version 2 of the formats, or waits for `check_upgrade`.
-    fn vet_upgrade(&self) -> Verdict {
-        let Some(node) = self.old_member() else { return Verdict::Wait };
-        let reason = match self.peer(node) {
-            Some(_) => "it runs an older version of quorate",
-            None if self.is_silent(node) => "it is silent, and may run an older version of quorate",
-            None => return Verdict::Wait,
-        };
-        Verdict::Refuse(WriteError::NotUpgraded { node, reason: reason.to_owned() })
     }
 
     /// Passes once all running members, and a majority, read `content`. Sends the missing
@@ -235,12 +156,7 @@ impl Relay {
                 || vetting.accepted.contains(&node)
                 || self.reader(node) == Reader::Trusted
         };
-        let is_excused = |node| match self.reader(node) {
-            // The member may have joined since an earlier reply.
-            Reader::Empty => self.peer_after(node, vetting.after_probe).is_some(),
-            reader => reader == Reader::Absent,
-        };
-        let is_awaited = |node: &NodeId| !accepts(*node) && !is_excused(*node);
+        let is_awaited = |node: &NodeId| !accepts(*node) && self.reader(*node) != Reader::Absent;
         let awaited: Vec<NodeId> = self.other_members().filter(is_awaited).collect();
         if awaited.is_empty() && self.is_majority(accepts) {
             return Verdict::Pass;
@@ -277,15 +193,13 @@ impl Relay {
     fn reader(&self, node: NodeId) -> Reader {
         // A reply from before a restart of the peer may name the wrong binary.
         let peer = self.peer(node).filter(|peer| peer.is_current());
-        let is_trusted = |peer: &Peer| peer.program().is_none_or(|it| it == self.program);
-        if peer.is_some_and(is_trusted) {
+        if peer.is_some_and(|peer| peer.reply.program == self.program) {
             return Reader::Trusted;
         }
         if self.is_silent(node) {
             return Reader::Absent;
         }
         match peer {
-            Some(peer) if peer.identity.is_none() && !peer.is_version_3() => Reader::Empty,
             Some(_) => Reader::Different,
             None => Reader::Unknown,
         }

@@ -80,8 +80,7 @@ impl Relay {
             if node == self.config.node {
                 return !self.must_hold_entries();
             }
-            let details = self.peer(node).and_then(|peer| peer.reply.details.as_ref());
-            has_replied(node) && details.is_none_or(|details| !details.holds_entries)
+            has_replied(node) && self.peer(node).is_some_and(|peer| !peer.reply.holds_entries)
         };
         let status = self.raft.status();
         // Another leader may have cut the log.

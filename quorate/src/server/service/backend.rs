@@ -14,9 +14,6 @@ use crate::{Backup, BackupError, ClientError, Config, ReadError, Status, StopErr
 
 /// A [`Node`](crate::Node), or a node of `quorate-shards`.
 pub(crate) trait Backend: Send + Sync + 'static {
-    /// Whether replies have the lists of the codec at their end, and not inside their values.
-    const MOVES_LISTS: bool;
-
     fn config(&self) -> &Config;
 
     fn authorizer(&self) -> &Authorizer;

@@ -77,7 +77,8 @@ impl Buffered {
         Err(error)
     }
 
-    /// Sets whether the following commands may store values such as `Some(None)`.
+    /// Sets whether the following commands store values such as `Some(None)`. Only some entries of
+    /// release 0.1 do not.
     pub const fn keep_somes(&mut self, keeps_somes: bool) {
         self.data.keeps_somes = keeps_somes;
     }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::StateMachine;
 use super::keyed::{self, KeyError};
-use crate::client::encode_with_somes;
+use crate::client::encode_request;
 use crate::error::StopError;
 use crate::state::disk::{Data, DiskMachine, OnDisk};
 use crate::state::pulse::run_command;
@@ -25,13 +25,7 @@ use crate::state::pulse::run_command;
 /// }
 /// ```
 #[expect(private_bounds, reason = "the trait is sealed")]
-pub trait Machine:
-    Sealed<SealedState = <Self as Machine>::State>
-    + Sealed<SealedState: StateOf<Self>>
-    + Send
-    + Sized
-    + 'static
-{
+pub trait Machine: Sealed + Send + Sized + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;
     /// The result of a command.
@@ -45,9 +39,6 @@ pub trait Machine:
 
     #[doc(hidden)]
     fn note_restore(state: &mut Self::State, time: SystemTime);
-
-    #[doc(hidden)]
-    fn is_version_2(command: &Self::Command) -> bool;
 
     #[doc(hidden)]
     fn fill_ids(_: &mut Self::Command, _: impl FnMut() -> u64) {}
@@ -76,21 +67,9 @@ pub trait Machine:
     fn fingerprint_of_value(value: &[u8]) -> Option<u64>;
 }
 
-trait Sealed {
-    /// `Machine::State` again. Only the bound of a supertrait also holds for a type that a caller
-    /// equates with it, as in `S: Machine<State = V>`.
-    type SealedState;
-}
+trait Sealed {}
 
-/// Leads from a state back to its machine. With this bound, the compiler infers the `S` of a
-/// `Node<S>` from the closure of a read, which programs of 0.1.0 rely on.
-pub(crate) trait StateOf<S> {}
-
-impl<S: StateMachine> StateOf<S> for S {}
-
-impl<S: StateMachine> Sealed for S {
-    type SealedState = S;
-}
+impl<S: StateMachine> Sealed for S {}
 
 impl<S: StateMachine> Machine for S {
     type Command = <S as StateMachine>::Command;
@@ -103,10 +82,6 @@ impl<S: StateMachine> Machine for S {
 
     fn note_restore(state: &mut S, time: SystemTime) {
         run_replicated(|| state.after_restore(time));
-    }
-
-    fn is_version_2(command: &Self::Command) -> bool {
-        S::needs_version_2(command)
     }
 
     fn migrated(bytes: &[u8]) -> Option<Self::Command> {
@@ -130,11 +105,11 @@ impl<S: StateMachine> Machine for S {
 
     fn note_restore_of_key(data: &mut Data, time: SystemTime) -> Result<(), KeyError> {
         let mut state = keyed::load::<S>(data)?;
-        let before = encode_with_somes(&state);
+        let before = encode_request(&state);
         Self::note_restore(&mut state, time);
 
         // An unchanged state keeps its bytes, which a former version of the program can read.
-        if encode_with_somes(&state) == before { Ok(()) } else { keyed::save(&state, data) }
+        if encode_request(&state) == before { Ok(()) } else { keyed::save(&state, data) }
     }
 
     fn read_key<T>(data: &Data, read: impl FnOnce(&S) -> T) -> Result<T, KeyError> {
@@ -146,11 +121,7 @@ impl<S: StateMachine> Machine for S {
     }
 }
 
-impl<M: DiskMachine> StateOf<OnDisk<M>> for Data {}
-
-impl<M: DiskMachine> Sealed for OnDisk<M> {
-    type SealedState = Data;
-}
+impl<M: DiskMachine> Sealed for OnDisk<M> {}
 
 impl<M: DiskMachine> Machine for OnDisk<M> {
     type Command = M::Command;
@@ -163,11 +134,6 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
 
     fn note_restore(data: &mut Data, time: SystemTime) {
         data.lend(|data| run_replicated(|| M::after_restore(data, time)));
-    }
-
-    /// No node of 0.1.0 has a state on disk.
-    fn is_version_2(_: &M::Command) -> bool {
-        false
     }
 
     fn migrated(bytes: &[u8]) -> Option<M::Command> {

@@ -3,7 +3,7 @@
 use quorate_core::system::run_replicated;
 
 use super::StateMachine;
-use crate::client::{ClientError, encode_with_somes};
+use crate::client::{ClientError, encode_request};
 use crate::codec;
 use crate::state::disk::Data;
 
@@ -25,7 +25,7 @@ pub(super) fn load<S: StateMachine>(data: &Data) -> Result<S, KeyError> {
 }
 
 pub(super) fn save<S: StateMachine>(state: &S, data: &mut Data) -> Result<(), KeyError> {
-    let mut value = encode_with_somes(state).map_err(|error| {
+    let mut value = encode_request(state).map_err(|error| {
         KeyError::Refused(match error {
             ClientError::Unreadable { reason } => ClientError::Refused {
                 reason: format!("the state of the key would not round-trip: {reason}"),
@@ -34,13 +34,14 @@ pub(super) fn save<S: StateMachine>(state: &S, data: &mut Data) -> Result<(), Ke
         })
     })?;
 
-    // Release 0.1.1 cannot read the list. A state that has one already must not lose its values.
+    // Other replicas may have applied this entry with release 0.1, which dropped the `Some`s unless
+    // the state had such values already. This replica must get the same state.
     let had_list = || data.get([]).is_some_and(|former| codec::has_somes(&former));
     if codec::has_somes(&value) && !data.keeps_somes && !had_list() {
-        value = value.slice(codec::somes_bytes(&value)..);
+        value = value.slice_ref(codec::without_lists(&value));
     }
 
-    if encode_with_somes(&S::default()).is_ok_and(|default| default == value) {
+    if encode_request(&S::default()).is_ok_and(|default| default == value) {
         data.delete([]);
     } else {
         data.put([], value);
@@ -51,5 +52,5 @@ pub(super) fn save<S: StateMachine>(state: &S, data: &mut Data) -> Result<(), Ke
 /// The stored bytes depend on the program that wrote them, and on the order of hash maps.
 pub(super) fn fingerprint<S: StateMachine>(value: &[u8]) -> Option<u64> {
     let state: S = codec::decode_command(value, S::migrate_state).ok()?;
-    Some(codec::fingerprint(&state)? ^ codec::fingerprint(&run_replicated(S::default))?)
+    Some(codec::state_fingerprint(&state)? ^ codec::state_fingerprint(&run_replicated(S::default))?)
 }

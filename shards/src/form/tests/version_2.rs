@@ -111,11 +111,6 @@ fn halts_keep_their_format() {
 
 #[test]
 fn vitals_trials_and_statuses_keep_their_format() {
-    let body = Body::Notes { notes: Vec::new() };
-    let frame =
-        Message { body, cluster: 90, number: 3, time: 100, leads: 7, version: 2, program: 5 };
-    check(&frame, &[&[2, 0, 90, 3, 100], &[0x87, 0x80, 0x80, 0x80, 0x10], &[5]]);
-
     let vitals = Box::new(Vitals {
         start: 11,
         receiver_start: 12,

@@ -84,24 +84,17 @@ impl RowCursor {
         let backup = node.runtime().random();
         let mut cursor = Self { node, backup, snapshot, pinned_at: None, next: Some(Bytes::new()) };
 
-        // Pins need version 2, which a young cluster may only now be asked for.
-        let config = &cursor.node.setup.config;
-        let deadline = config.runtime().now() + config.election_timeout.start;
-        while !cursor.node.use_version_2() && config.runtime().now() < deadline {
-            config.runtime().sleep(config.heartbeat_interval).await;
-        }
-
         // Pin first, and then take the real snapshot: a collection may have passed the first one.
         cursor.renew_pin(&handle).await?;
         cursor.snapshot.at = handle.present().await?;
         Ok(cursor)
     }
 
-    /// Without a pin, as beside nodes of 0.1.1, a backup fails if it outlasts the retention.
+    /// Without a pin, a backup fails if it outlasts the retention.
     async fn renew_pin(&mut self, handle: &Transactions) -> Result<(), ClientError> {
         let now = self.node.runtime().now();
         let is_due = self.pinned_at.is_none_or(|at| now >= at + RENEW_AFTER);
-        if is_due && self.node.use_version_2() {
+        if is_due {
             self.pinned_at = Some(now);
             handle.pin(self.backup, self.snapshot.at, LEASE_MILLIS).await?;
         }

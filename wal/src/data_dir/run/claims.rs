@@ -15,11 +15,6 @@ impl<D: Disk> Run<D> {
         self.fork_remedy.get_or_init(|| remedy);
     }
 
-    /// Returns the peers of which this directory remembers a claim.
-    pub fn claimants(&self) -> Vec<NodeId> {
-        self.state.lock().notes.claims.iter().map(|memory| memory.peer).collect()
-    }
-
     pub(super) fn describe(&self, Rollback { peer, kind }: Rollback) -> String {
         let condition = match kind {
             RollbackKind::OldCopy if self.config.on_rollback == OnRollback::Rebuild => {

@@ -12,18 +12,17 @@ fn messages_keep_their_bytes() {
     let of_client = Request { group: Group::Client, ..request };
     let trial_reply = |result| Body::TrialReply { request, result };
     let cases = [
-        (raft(0), "01 010b0000 2"),
-        (Body::Requests(vec![from_hex("80 5 0 7 6 63")]), "80 01 22 80 5 0 7 6 63"),
-        (Body::Probe { number: 4 }, "81 4"),
-        (probe_reply(None), &format!("82 {REPLY}")),
-        (Body::Trial { request, command: "c".into() }, "84 00 5 0 7 0163"),
-        (Body::Trial { request: of_client, command: "c".into() }, "84 01 5 0 7 0163"),
-        (trial_reply(TrialResult::Accepted), "85 00 5 0 7 00"),
-        (trial_reply(TrialResult::Refused("r".into())), "85 00 5 0 7 01 0172"),
-        (trial_reply(TrialResult::Echo("e".into())), "85 00 5 0 7 02 0165"),
-        (Body::Transfer { term: Term(3), to: None }, "86 3 00"),
-        (Body::Transfer { term: Term(3), to: Some(NodeId(2)) }, "86 3 01 2"),
-        (raft(300), "87 ac02 010b0000 2"),
+        (raft(0), "02 00 010b0000 2"),
+        (Body::Requests(vec![from_hex("80 5 0 7 6 63")]), "03 01 22 80 5 0 7 6 63"),
+        (Body::Probe { number: 4 }, "04 4"),
+        (Body::Trial { request, command: "c".into() }, "06 00 5 0 7 0163"),
+        (Body::Trial { request: of_client, command: "c".into() }, "06 01 5 0 7 0163"),
+        (trial_reply(TrialResult::Accepted), "07 00 5 0 7 00"),
+        (trial_reply(TrialResult::Refused("r".into())), "07 00 5 0 7 01 0172"),
+        (trial_reply(TrialResult::Echo("e".into())), "07 00 5 0 7 02 0165"),
+        (Body::Transfer { term: Term(3), to: None }, "08 3 00"),
+        (Body::Transfer { term: Term(3), to: Some(NodeId(2)) }, "08 3 01 2"),
+        (raft(300), "02 ac02 010b0000 2"),
     ];
     for (body, stored) in cases {
         check(&Message { cluster: 9, body }, &format!("9 {stored}"));
@@ -31,9 +30,15 @@ fn messages_keep_their_bytes() {
 }
 
 #[test]
-fn the_details_of_a_probe_reply_keep_their_bytes() {
-    let empty = Details {
-        is_version_3: false,
+fn a_probe_reply_keeps_its_bytes() {
+    let empty = ProbeReply {
+        number: 4,
+        term: Term(3),
+        last_index: Index(14),
+        members: vec![
+            Member::new(NodeId(1), true, "a".into()),
+            Member::new(NodeId(2), false, "b".into()),
+        ],
         holds_entries: false,
         credentials: Credentials::Empty { name: None },
         last_term: Term(2),
@@ -46,38 +51,26 @@ fn the_details_of_a_probe_reply_keep_their_bytes() {
     };
     let mut directories = DirectoryNumbers::default();
     directories.raise(9, NodeId(3), 42);
-    let member = Details {
+    let member = ProbeReply {
+        holds_entries: true,
         credentials: Credentials::Member(recovered()),
         can_vote: true,
         check: Check::Wanted,
         skips: vec![LogId { index: Index(12), term: Term(1) }],
         directories: Some(directories),
-        ..empty
+        ..empty.clone()
     };
-    let newer = Details { is_version_3: true, holds_entries: true, ..empty.clone() };
-    let message = Message { cluster: 9, body: probe_reply(Some(newer)) };
-    check(&message, &format!("9 89 {REPLY} 00 00 2 d 00 b 00 00 00 01"));
 
     let cases = [
-        (empty, "00 00 2 d 00 b 00 00 00"),
-        (member, &format!("01 {RECOVERED} 2 d 01 b 01 01 c 1 01 9 01 3 2a")),
+        (empty, "00 00 2 d 00 b 00 00 00 00"),
+        (member, &format!("01 {RECOVERED} 2 d 01 b 01 01 c 1 01 9 01 3 2a 01")),
     ];
-    for (details, stored) in cases {
-        let message = Message { cluster: 9, body: probe_reply(Some(details)) };
-        check(&message, &format!("9 83 {REPLY} {stored}"));
+    for (reply, rest) in cases {
+        let message = Message { cluster: 9, body: Body::ProbeReply(Box::new(reply)) };
+        check(&message, &format!("9 05 4 3 e 02 1 01 0161 2 00 0162 {rest}"));
     }
     check(&Credentials::Empty { name: Some(6) }, "00 01 6");
     check(&Check::Running { index: Index(10) }, "02 a");
     check(&Check::Done { index: Index(10), fingerprint: None }, "03 a 00");
     check(&Check::Done { index: Index(10), fingerprint: Some(15) }, "03 a 01 f");
 }
-
-fn probe_reply(details: Option<Details>) -> Body {
-    let members =
-        vec![Member::new(NodeId(1), true, "a".into()), Member::new(NodeId(2), false, "b".into())];
-    let reply = ProbeReply { number: 4, term: Term(3), last_index: Index(14), members, details };
-    Body::ProbeReply(Box::new(reply))
-}
-
-/// The bytes of [`probe_reply`], before the details.
-const REPLY: &str = "4 3 e 02 1 01 0161 2 00 0162";

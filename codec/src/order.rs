@@ -1,0 +1,117 @@
+//! Decides where the order of a collection is part of a state.
+//!
+//! Serde presents a `Vec` and a `HashSet` alike. Replicas must agree on the order of the first, and
+//! always differ in the order of the second. Only the name of the Rust type tells them apart.
+//!
+//! A `Vec` may also be a temporary copy of a `HashSet`, made by `serialize_with` or `into`. A false
+//! alarm stops a node, so order is ignored in and below every value that looks converted.
+
+use std::any::type_name;
+
+/// Whether the order within the value that is being hashed can count.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Order {
+    /// No order counts, neither in this value nor below it.
+    Ignored,
+    /// The value is stored in the state, and has the type with this name.
+    OfType(&'static str),
+}
+
+impl Order {
+    pub(crate) fn of_state<T>() -> Self {
+        Self::OfType(type_name::<T>())
+    }
+
+    /// Returns the rule for a field or an element of the type `T`.
+    #[inline]
+    pub(crate) fn of_child<T: ?Sized>(self) -> Self {
+        match self {
+            Self::Ignored => Self::Ignored,
+            Self::OfType(_) => Self::OfType(type_name::<T>()),
+        }
+    }
+
+    /// Returns the rule for the content of a value that serializes itself as the struct or enum
+    /// `name`, or as a collection if `name` is empty.
+    #[inline]
+    pub(crate) fn of_content(self, name: &str) -> Self {
+        match self {
+            Self::OfType(full_name) if !is_converted(full_name, name) => self,
+            _ => Self::Ignored,
+        }
+    }
+
+    /// Returns whether the value is a collection that keeps the order of its elements.
+    #[inline]
+    pub(crate) fn counts(self) -> bool {
+        match self {
+            Self::Ignored => false,
+            Self::OfType(full_name) => is_list(full_name),
+        }
+    }
+}
+
+fn is_converted(full_name: &str, serialized_as: &str) -> bool {
+    let path = path_of(full_name);
+    if serialized_as.is_empty() {
+        !is_collection(path)
+    } else {
+        last_segment(path) != serialized_as
+    }
+}
+
+fn is_list(full_name: &str) -> bool {
+    // A state owns its data, so a list of references is a temporary copy.
+    let has_references = full_name.trim_start_matches('&').contains('&');
+    let path = path_of(full_name);
+    let is_named_list = is_collection(path) && LISTS.contains(&last_segment(path));
+    (is_named_list || path.starts_with('[')) && !has_references
+}
+
+fn is_collection(path: &str) -> bool {
+    let crate_name = path.split(':').next().unwrap_or_default();
+    path.starts_with(['[', '(']) || COLLECTION_CRATES.contains(&crate_name)
+}
+
+/// Returns a type's path without pointers and parameters: `a::List` for `&Box<a::List<u8>>`.
+fn path_of(full_name: &str) -> &str {
+    let mut rest = full_name;
+    while let Some(pointee) = POINTERS.iter().find_map(|pointer| rest.strip_prefix(pointer)) {
+        rest = pointee;
+    }
+    rest.split(['<', '>']).next().unwrap_or_default()
+}
+
+fn last_segment(path: &str) -> &str {
+    path.rsplit(':').next().unwrap_or_default()
+}
+
+/// The types that serialize as the value to which they point.
+const POINTERS: [&str; 4] = ["&", "alloc::boxed::Box<", "alloc::sync::Arc<", "alloc::rc::Rc<"];
+
+/// The crates whose collections serialize their elements in place.
+const COLLECTION_CRATES: [&str; 10] = [
+    "alloc",
+    "std",
+    "ahash",
+    "arrayvec",
+    "hashbrown",
+    "im",
+    "imbl",
+    "indexmap",
+    "serde_json",
+    "smallvec",
+];
+
+/// The collections of those crates whose order is the order of insertion.
+const LISTS: [&str; 9] = [
+    "Vec",
+    "VecDeque",
+    "LinkedList",
+    "ArrayVec",
+    "GenericVector",
+    "IndexMap",
+    "IndexSet",
+    "SmallVec",
+    "Vector",
+];
