@@ -226,7 +226,11 @@ fn create_unnamed(directory: &Path) -> io::Result<File> {
     let path = directory.join("SPOOL");
     // An earlier crash between creating and unlinking may have left the file behind.
     _ = fs::remove_file(&path);
-    let file = File::create_new(&path)?;
+    let mut options = File::options();
+    // Another user who opens the file before it is unlinked could read all that follows.
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let file = options.read(true).write(true).create_new(true).open(&path)?;
     fs::remove_file(&path)?;
     Ok(file)
 }
@@ -240,6 +244,15 @@ const MEMORY_BYTES: usize = 4 * BLOCK_BYTES;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(unix)]
+    #[test]
+    fn the_file_is_private() {
+        use std::os::unix::fs::MetadataExt as _;
+
+        let file = create_unnamed(tempfile::tempdir().unwrap().path()).unwrap();
+        assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600);
+    }
 
     fn filled(directory: &Path) -> (Spool, Vec<u8>) {
         let data = Vec::from_iter(0..200);

@@ -5,6 +5,7 @@ pub(crate) mod journal;
 mod memory;
 mod mount;
 mod place;
+mod private;
 
 pub use directory::{Directory, DirectoryFile, DirectoryLock};
 pub use journal::Journal;

@@ -21,6 +21,8 @@ mod laws;
 mod mark;
 mod opening;
 mod preallocate;
+#[cfg(unix)]
+mod private;
 mod process;
 mod properties;
 mod record_store;

@@ -236,7 +236,6 @@ fn copy_data(
     directory: &DataDir,
 ) -> Result<Block, AdminError> {
     let copy = directory.place().open()?.create_new(UNFINISHED)?;
-    directory.place().make_private(UNFINISHED);
 
     let mut offset = 0;
     let mut block = blocks.next_block()?;

@@ -19,13 +19,16 @@ use unsupported as system;
 #[cfg(windows)]
 use windows as system;
 
-use super::Place;
 use super::mount::{Mount, MountedFile, MountedLock};
+use super::{Place, private};
 use crate::format::name::Name;
 
 /// A directory, and the files in it. Links to files count as files.
 ///
 /// It stays the same directory if the process changes its working directory.
+///
+/// On Unix, new directories get the mode 700, and new files 600. An existing directory keeps its
+/// mode. When a writer takes a lock in it, other users lose their rights to its data files.
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
@@ -80,7 +83,7 @@ impl Directory {
         let path = std::path::absolute(path)?;
         let is_missing = |it: &&Path| !it.is_dir();
         let missing = path.ancestors().take_while(is_missing).count();
-        repeat(|| fs::create_dir_all(&path)).map_err(name(&path))?;
+        repeat(|| private::create_directories(&path)).map_err(name(&path))?;
         for made in path.ancestors().take(missing) {
             sync_parent(made)?;
         }
@@ -121,9 +124,8 @@ impl Disk for Directory {
         }
 
         let path = self.path.join(name);
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create_new(true);
-        let file = options.open(&path).map_err(self::name(&path))?;
+        let file =
+            private::file_options().create_new(true).open(&path).map_err(self::name(&path))?;
         Ok(DirectoryFile { file: Backend::System(SystemFile { path, file, is_writable: true }) })
     }
 
@@ -207,8 +209,8 @@ impl Directory {
 
     fn system_lock(&self, name: &str) -> io::Result<SystemLock> {
         let path = self.path.join(name);
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
+        let mut options = private::file_options();
+        options.create(true).truncate(false);
         let locked = match repeat(|| system::lock(&options, &path)) {
             // On a read-only file system, an existing lock file can still be locked.
             Err(error) if is_read_only(&error) => {
@@ -218,6 +220,7 @@ impl Directory {
             result => result,
         };
         let file = locked.map_err(self::name(&path))?;
+        private::tighten_files(&self.path);
         Ok(SystemLock { file, owner: std::process::id() })
     }
 

@@ -92,17 +92,6 @@ impl Place {
         }
     }
 
-    /// Lets only the owner read the file `name`, if its file system has permissions.
-    pub fn make_private(&self, name: &str) {
-        #[cfg(unix)]
-        if let Some(path) = self.system_path() {
-            let private = std::os::unix::fs::PermissionsExt::from_mode(0o600);
-            _ = fs::set_permissions(path.join(name), private);
-        }
-        #[cfg(not(unix))]
-        let _ = name;
-    }
-
     /// Removes the subdirectory `name` with its content.
     pub fn remove_all(&self, name: &str) -> io::Result<()> {
         match &self.mount {

@@ -33,7 +33,6 @@ impl StagedWriter {
 
         let temporary = partial_name(config.runtime().random());
         let file = directory.create_new(&temporary)?;
-        config.place().make_private(&temporary);
         Ok(Self { directory, file, temporary, offset: 0 })
     }
 
