@@ -1,7 +1,7 @@
 //! The command `certs`: an authority, and the certificates that it issues.
 //!
-//! The name of the authority derives from its key. A later run therefore needs no parser of
-//! certificates to issue further ones, and two authorities in one bundle never share a name.
+//! The name of the authority derives from its key. A later run therefore needs only the key to
+//! issue further certificates, and two authorities in one bundle never share a name.
 
 mod validity;
 
@@ -14,12 +14,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate::quorate_core::Disk as _;
 use quorate::{NodeId, Right};
 use quorate_host::internal::Place;
+use quorate_transport::pem::{self, PemError};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SerialNumber, date_time_ymd,
 };
 use serde_json::json;
 use thiserror::Error;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
+use x509_parser::parse_x509_certificate;
 
 use crate::arguments::Order;
 use crate::report::{Outcome, Report};
@@ -30,6 +34,8 @@ use validity::Validity;
 enum CertsError {
     #[error("cannot use {path}")]
     File { path: PathBuf, source: io::Error },
+    #[error("cannot use {path}")]
+    Content { path: PathBuf, source: PemError },
     #[error(
         "{found} exists without {missing}: bring that file back, or delete both to replace them"
     )]
@@ -75,7 +81,7 @@ pub(crate) fn run(order: &Order) -> Outcome {
     for holder in holders(order) {
         if !holder.files.exists()? {
             missing.push(holder);
-        } else if !holder.files.mentions(&[&name_of(&key), &holder.names[0]])? {
+        } else if !holder.is_issued_by(&key)? {
             return Err(CertsError::ForeignCertificate { path: holder.files.certificate }.into());
         } else if order.renew {
             outdated.push((holder.files.read_key()?, holder));
@@ -131,27 +137,26 @@ impl Pair {
     }
 
     fn read_authority(&self, directory: &Path) -> Result<KeyPair, CertsError> {
-        let foreign = || CertsError::ForeignAuthority { directory: directory.to_owned() };
-        // The error of the parser may quote the key.
-        let key = KeyPair::from_pem(&read(&self.key)?).map_err(|_| foreign())?;
-        if self.mentions(&[&name_of(&key)])? { Ok(key) } else { Err(foreign()) }
+        let key = self.read_key()?;
+        if !self.has_certificate(|it| is_issued_by(it, &key))? {
+            return Err(CertsError::ForeignAuthority { directory: directory.to_owned() });
+        }
+        Ok(key)
     }
 
     fn read_key(&self) -> Result<KeyPair, CertsError> {
-        // The error of the parser may quote the key.
-        KeyPair::from_pem(&read(&self.key)?).map_err(|_| CertsError::Key { path: self.key.clone() })
+        let der = pem::private_key(&read(&self.key)?).map_err(unusable(&self.key))?;
+        KeyPair::try_from(&der).map_err(|_| CertsError::Key { path: self.key.clone() })
     }
 
-    /// Returns whether one certificate in the file has all of `names`.
-    fn mentions(&self, names: &[&str]) -> Result<bool, CertsError> {
-        let certificates = pem::parse_many(read(&self.certificate)?).unwrap_or_default();
-        let has = |der: &[u8], name: &str| {
-            // In DER, the length precedes a text.
-            let length = u8::try_from(name.len()).unwrap_or(u8::MAX);
-            let encoded = [&[length], name.as_bytes()].concat();
-            der.windows(encoded.len()).any(|window| window == encoded)
-        };
-        Ok(certificates.iter().any(|it| names.iter().all(|name| has(it.contents(), name))))
+    /// Returns whether one certificate in the file passes `test`.
+    fn has_certificate(
+        &self,
+        test: impl Fn(&X509Certificate<'_>) -> bool,
+    ) -> Result<bool, CertsError> {
+        let path = &self.certificate;
+        let all = pem::certificates(&read(path)?).map_err(unusable(path))?;
+        Ok(all.iter().any(|der| parse_x509_certificate(der).is_ok_and(|(_, it)| test(&it))))
     }
 
     fn write(&self, certificate: &str, key: &KeyPair) -> Result<(), CertsError> {
@@ -171,6 +176,22 @@ impl Pair {
         fs::rename(&partial, &path).map_err(failed(&path))?;
         sync_name(&path)
     }
+}
+
+impl Holder {
+    fn is_issued_by(&self, authority: &KeyPair) -> Result<bool, CertsError> {
+        let own_name = GeneralName::DNSName(&self.names[0]);
+        self.files.has_certificate(|certificate| {
+            let names = certificate.subject_alternative_name().ok().flatten();
+            is_issued_by(certificate, authority)
+                && names.is_some_and(|names| names.value.general_names.contains(&own_name))
+        })
+    }
+}
+
+fn is_issued_by(certificate: &X509Certificate<'_>, authority: &KeyPair) -> bool {
+    let name = name_of(authority);
+    certificate.issuer().iter_common_name().any(|it| it.as_str() == Ok(&name))
 }
 
 fn holders(order: &Order) -> Vec<Holder> {
@@ -235,8 +256,8 @@ fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-fn read(path: &Path) -> Result<String, CertsError> {
-    fs::read_to_string(path).map_err(failed(path))
+fn read(path: &Path) -> Result<Vec<u8>, CertsError> {
+    fs::read(path).map_err(failed(path))
 }
 
 /// Writes a new file. `mode` has its permissions on Unix.
@@ -260,6 +281,10 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> CertsError {
     |source| CertsError::File { path: path.to_owned(), source }
 }
 
+fn unusable(path: &Path) -> impl FnOnce(PemError) -> CertsError {
+    |source| CertsError::Content { path: path.to_owned(), source }
+}
+
 /// Lists the certificates with their dates, and warns of those that do not last for `days`.
 fn report(issued: &[PathBuf], renewed: &[PathBuf], kept: &[PathBuf], days: u32) -> Outcome {
     let mut json = json!({});
@@ -277,8 +302,8 @@ fn report(issued: &[PathBuf], renewed: &[PathBuf], kept: &[PathBuf], days: u32) 
                 continue;
             };
 
-            lines.push(format!("{action} {name} (valid until {})", validity.not_after));
-            expires_at.insert(name.to_string(), validity.not_after.to_string());
+            lines.push(format!("{action} {name} (valid until {})", validity.last_second()));
+            expires_at.insert(name.to_string(), validity.last_second());
             if let Some(shortfall) = validity.shortfall(unix_time(), days) {
                 warnings.push(format!("{name} {shortfall}: {REMEDY}"));
             }

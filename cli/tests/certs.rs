@@ -103,6 +103,22 @@ async fn an_expired_certificate_is_named_and_can_be_renewed() {
 }
 
 #[tokio::test]
+async fn files_that_windows_has_saved_again_are_renewed_and_a_cut_one_is_named() {
+    let site = Site::new();
+    site.succeed("certs --domain a.example --nodes 1 --out a").await;
+    for name in ["a/ca.pem", "a/ca.key", "a/n1.pem", "a/n1.key"] {
+        let text = fs::read_to_string(site.path(name)).unwrap().replace('\n', "\r\n");
+        let units = "\u{feff}".encode_utf16().chain(text.encode_utf16());
+        fs::write(site.path(name), Vec::from_iter(units.flat_map(u16::to_le_bytes))).unwrap();
+    }
+    let shown = site.succeed("certs --domain a.example --nodes 1 --out a --renew").await;
+    assert!(shown.contains("renewed a/n1.pem") && !shown.contains("warning"), "{shown}");
+
+    fs::write(site.path("a/n1.pem"), &fs::read(site.path("a/n1.pem")).unwrap()[..200]).unwrap();
+    site.fail("certs --domain a.example --nodes 1 --out a", "may be cut off").await;
+}
+
+#[tokio::test]
 async fn files_that_do_not_fit_together_are_refused() {
     let site = Site::new();
     site.succeed("certs --domain a.example --nodes 1 --out a").await;

@@ -63,6 +63,9 @@ pub use streams::Streams;
 pub use thread_timer::ThreadTimer;
 #[cfg(feature = "tls")]
 pub use tls::files::{Certificates, CertificatesError, TlsConfig};
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub use tls::pem;
 #[cfg(all(fuzzing, feature = "tls"))]
 #[doc(hidden)]
 pub use tls::revocations::fuzz_revocations;

@@ -14,7 +14,7 @@ mod identities;
 #[cfg(feature = "tls")]
 mod load;
 #[cfg(feature = "tls")]
-mod pem;
+pub mod pem;
 mod renewals;
 #[cfg(feature = "tls")]
 pub(crate) mod revocations;
@@ -40,7 +40,7 @@ use quorate_core::Runtime;
 use crate::address::{self, AddressText};
 use crate::alarm::within;
 use crate::socket::{End, Settings, Stream};
-use certificate::{Certificate, exact_names};
+use certificate::{exact_names, not_after};
 use renewals::Schedule;
 use stream::{Encrypted, Watched};
 
@@ -238,7 +238,7 @@ impl Tls {
     #[must_use]
     pub fn expires_at(&self) -> Option<SystemTime> {
         let chain = self.own_chain();
-        let ends = chain.iter().filter_map(|der| Some(Certificate::parse(der).ok()?.not_after));
+        let ends = chain.iter().filter_map(|der| not_after(der));
         SystemTime::UNIX_EPOCH.checked_add(ends.min()?.unix_duration())
     }
 
@@ -260,17 +260,18 @@ impl Tls {
 
     #[cfg(feature = "tls")]
     fn set_revocations(&self, new: revocations::Revocations) {
-        let new = Arc::new(new);
-        let old = std::mem::replace(&mut *self.shared.revocations.lock(), Arc::clone(&new));
-        if old != new {
-            self.recheck_peers();
-        }
+        *self.shared.revocations.lock() = Arc::new(new);
+        self.recheck_peers();
+    }
+
+    #[cfg(feature = "tls")]
+    fn revocations(&self) -> Arc<revocations::Revocations> {
+        Arc::clone(&self.shared.revocations.lock())
     }
 
     #[cfg(feature = "tls")]
     fn check_revocations(&self, chain: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
-        let revocations = Arc::clone(&self.shared.revocations.lock());
-        if revocations.has_any(chain) {
+        if self.revocations().has_any(chain) {
             return Err(rustls::CertificateError::Revoked.into());
         }
         Ok(())

@@ -6,6 +6,7 @@ mod loading;
 mod mapped;
 mod refused;
 mod renewing;
+mod revoking;
 mod stages;
 
 use std::sync::Arc;

@@ -1,38 +1,39 @@
 //! The dates of a certificate.
-//!
-//! Source: Cooper et al., "Internet X.509 Public Key Infrastructure Certificate and CRL Profile"
-//! (RFC 5280, 2008), section 4.1.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
-use der::{DateTime, Decode as _, Reader as _, SliceReader, Tag, Tagged as _};
+use quorate_transport::pem;
+use x509_parser::parse_x509_certificate;
+use x509_parser::time::ASN1Time;
 
 use super::DAY;
 
-/// The time in which a certificate is valid.
+/// The time in which a certificate is valid, in Unix time.
 pub(super) struct Validity {
-    not_before: DateTime,
-    pub(super) not_after: DateTime,
+    not_before: Duration,
+    not_after: Duration,
 }
 
 impl Validity {
-    /// Reads the first certificate in a PEM text. Returns `None` if it is damaged.
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let blocks = pem::parse_many(text).ok()?;
-        let block = blocks.iter().find(|block| block.tag() == "CERTIFICATE")?;
+    /// Reads the first certificate in a file. Returns `None` if it is damaged.
+    pub(super) fn parse(file: &[u8]) -> Option<Self> {
+        let certificates = pem::certificates(file).ok()?;
+        let (_, first) = parse_x509_certificate(&certificates[0]).ok()?;
+        let unix = |time: ASN1Time| Duration::from_secs(time.timestamp().try_into().unwrap_or(0));
+        let dates = first.validity();
+        Some(Self { not_before: unix(dates.not_before), not_after: unix(dates.not_after) })
+    }
 
-        let signed = item(AnyRef::from_der(block.contents()).ok()?, 0)?;
-        let dates = item(signed, VALIDITY_INDEX)?;
-        Some(Self { not_before: date(item(dates, 0)?)?, not_after: date(item(dates, 1)?)? })
+    /// Returns the end, as RFC 3339 writes it.
+    pub(super) fn last_second(&self) -> String {
+        humantime::format_rfc3339_seconds(UNIX_EPOCH + self.not_after).to_string()
     }
 
     /// Returns why the certificate does not meet an order for `days`. `now` is a Unix time.
     pub(super) fn shortfall(&self, now: Duration, days: u32) -> Option<String> {
-        let end = self.not_after.unix_duration();
-        let left = end.saturating_sub(now);
+        let left = self.not_after.saturating_sub(now);
         // A certificate begins a day before it is issued.
-        let lifetime = end.saturating_sub(self.not_before.unix_duration() + DAY);
+        let lifetime = self.not_after.saturating_sub(self.not_before + DAY);
 
         if left.is_zero() {
             Some("has expired".to_owned())
@@ -45,19 +46,3 @@ impl Validity {
         }
     }
 }
-
-fn item(sequence: AnyRef<'_>, index: usize) -> Option<AnyRef<'_>> {
-    let mut reader = SliceReader::new(sequence.value()).ok()?;
-    std::iter::from_fn(|| reader.decode().ok()).nth(index)
-}
-
-fn date(field: AnyRef<'_>) -> Option<DateTime> {
-    if field.tag() == Tag::UtcTime {
-        Some(field.decode_as::<UtcTime>().ok()?.to_date_time())
-    } else {
-        Some(field.decode_as::<GeneralizedTime>().ok()?.to_date_time())
-    }
-}
-
-/// The dates follow the version, the serial number, the algorithm and the issuer.
-const VALIDITY_INDEX: usize = 4;

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io};
 
+use futures_rustls::pki_types::{CertificateDer, UnixTime};
 use parking_lot::Mutex;
 use thiserror::Error;
 
 use super::error::{explain_own, is_foreign};
 use super::identities::Identities;
-use super::revocations::Revocations;
+use super::revocations::{Revocations, RevocationsError};
 use super::{Tls, TlsError, TlsStage, check_name, pem};
 
 /// The files for mutual TLS. Make it with [`TlsConfig::new`], and change single fields.
@@ -30,6 +31,10 @@ use super::{Tls, TlsError, TlsStage, check_name, pem};
 /// other, so a stolen key of a node must be revoked, or requires a new authority.
 /// `docs/operating.md` has the steps.
 ///
+/// Each file is DER, or PEM in UTF-8 or in UTF-16 with a byte-order mark. Files of one encoding may
+/// be joined with `cat`, and PEM may have comments between its blocks. A file is used whole or
+/// refused.
+///
 /// # Examples
 ///
 /// ```
@@ -44,11 +49,11 @@ use super::{Tls, TlsError, TlsStage, check_name, pem};
 pub struct TlsConfig {
     /// The domain of all names. Give each cluster its own.
     pub domain: String,
-    /// The certificates of the trusted authorities, in PEM.
+    /// The certificates of the trusted authorities.
     pub authorities: PathBuf,
-    /// The certificate of this process and its intermediate ones, in PEM.
+    /// The certificate of this process and its intermediate ones.
     pub certificate: PathBuf,
-    /// The private key of this process, in PEM.
+    /// The private key of this process.
     pub key: PathBuf,
     /// How far a running cluster has turned TLS on. Clients ignore it. Default: `Require`.
     pub stage: TlsStage,
@@ -61,6 +66,9 @@ pub struct TlsConfig {
     /// `writer` or `admin`. The certificate then counts as if it had `LABEL.DOMAIN`. Clients need
     /// the entries of the nodes. Default: empty.
     ///
+    /// The label `node` lets a name act as any node, and gives it no right of a client. Use it if
+    /// all nodes share one name, as the pods of a `StatefulSet` share their SPIFFE id.
+    ///
     /// **With any entry, only mapped names give rights**, because a shared authority may issue
     /// `admin.DOMAIN` to others. To move a running cluster between both kinds of certificates, map
     /// both meanwhile: also `n3.DOMAIN` to `n3`, and so on.
@@ -69,11 +77,16 @@ pub struct TlsConfig {
     /// an administrator**. Use it only with an authority that serves this cluster alone. Nodes can
     /// then join without a change of the settings.
     pub identities: BTreeMap<String, String>,
-    /// A file of certificate revocation lists, in PEM or DER, of at most 4 MiB. A peer with a
-    /// revoked certificate in its chain is refused, and its connections end. Default: none.
+    /// A file of certificate revocation lists, of at most 4 MiB. A peer with a revoked certificate
+    /// in its chain is refused, and its connections end. Default: none.
     ///
-    /// An issuer needs no list, and lists do not expire. The signature of a list is verified if its
-    /// issuer is in `authorities` or `certificate`. Other lists are trusted as they are.
+    /// An authority needs no list. A list belongs to the authority whose key verifies it. If that
+    /// key is in neither `authorities` nor `certificate`, it is looked for in the chain of each
+    /// peer, and the list is a warning until it is found. An expired list still applies, and is a
+    /// warning too.
+    ///
+    /// A running process refuses a file that has an older list than the one in use, or that lacks
+    /// a list with revocations. A restart accepts such a file.
     pub revocations: Option<PathBuf>,
 }
 
@@ -150,6 +163,8 @@ pub enum CertificatesError {
 struct Reloads {
     /// The content of the files in use.
     texts: Texts,
+    /// The input of the revocation lists in use.
+    lists: Option<ListInput>,
     /// Why the present files are not in use.
     error: Option<String>,
     /// Why the present revocation lists are not in use.
@@ -165,13 +180,24 @@ struct Texts {
     key: Vec<u8>,
 }
 
+/// The file of revocation lists, and the certificates that may have signed them.
+#[derive(PartialEq)]
+struct ListInput {
+    file: Vec<u8>,
+    authorities: Vec<CertificateDer<'static>>,
+    own_chain: Vec<CertificateDer<'static>>,
+}
+
 #[doc(hidden)]
 impl Certificates {
     /// Reads the files. Blocks.
     pub fn load(config: TlsConfig, needed_names: Vec<String>) -> Result<Self, CertificatesError> {
         let texts = Texts::read(&config)?;
         let tls = texts.parse(&config, &needed_names)?.at_stage(config.stage);
-        load_revocations(&config, &tls, &texts.authorities)?;
+        let lists = ListInput::read(&config, &tls, &texts.authorities)?;
+        if let Some(lists) = &lists {
+            lists.apply(&tls)?;
+        }
 
         // A refusal does not stop the start. Peers may have other authorities, and a node that
         // never dials works with a certificate that is only for servers.
@@ -179,15 +205,14 @@ impl Certificates {
         let trusts_itself = tls.check_own(is_node).is_ok();
         let refusal = find_refusal(&tls, is_node);
 
-        let reloads = Mutex::new(Reloads { texts, error: None, list_error: None, refusal });
+        let reloads = Mutex::new(Reloads { texts, lists, error: None, list_error: None, refusal });
         Ok(Self { config, needed_names, trusts_itself, tls, reloads })
     }
 
     /// Reads the files again. Blocks. Returns whether other certificates are in use now.
     pub fn reload(&self) -> bool {
         let renewed = self.renew_if_changed();
-        let authorities = self.reloads.lock().texts.authorities.clone();
-        let listed = load_revocations(&self.config, &self.tls, &authorities);
+        let listed = self.apply_lists_if_changed();
         // Even an unchanged certificate becomes valid, and expires.
         let refusal = find_refusal(&self.tls, !self.needed_names.is_empty());
 
@@ -203,7 +228,8 @@ impl Certificates {
         self.config.reload_interval.clamp(INTERVAL_MIN, INTERVAL_MAX)
     }
 
-    /// Returns why the files have not replaced the certificates in use, and why peers refuse these.
+    /// Returns why the files have not replaced the certificates in use, why peers refuse these, and
+    /// which revocation lists need attention.
     pub fn warning(&self) -> Option<String> {
         let reloads = self.reloads.lock();
         let mut problems = Vec::new();
@@ -218,6 +244,8 @@ impl Certificates {
                 "peers with the same authorities refuse `tls.certificate`: {reason}"
             ));
         }
+        let now = Duration::from_secs(UnixTime::now().as_secs());
+        problems.extend(self.tls.revocations().warnings(now));
         (!problems.is_empty()).then(|| problems.join("; "))
     }
 
@@ -246,6 +274,17 @@ impl Certificates {
         self.tls.renew(renewed);
         reloads.texts = texts;
         Ok(true)
+    }
+
+    fn apply_lists_if_changed(&self) -> Result<(), CertificatesError> {
+        let authorities = self.reloads.lock().texts.authorities.clone();
+        let lists = ListInput::read(&self.config, &self.tls, &authorities)?;
+        let mut reloads = self.reloads.lock();
+        if let Some(changed) = lists.filter(|lists| reloads.lists.as_ref() != Some(lists)) {
+            changed.apply(&self.tls)?;
+            reloads.lists = Some(changed);
+        }
+        Ok(())
     }
 }
 
@@ -292,21 +331,34 @@ impl Texts {
     }
 }
 
-/// Reads the revocation lists, and gives them to `tls` if they are valid.
-fn load_revocations(
-    config: &TlsConfig,
-    tls: &Tls,
-    authorities: &[u8],
-) -> Result<(), CertificatesError> {
-    let Some(path) = &config.revocations else { return Ok(()) };
-    let key = "tls.revocations";
-    let mut known = pem::certificates(authorities).unwrap_or_default();
-    known.extend(tls.own_chain());
+impl ListInput {
+    /// Returns `None` if `config` names no file of lists.
+    fn read(
+        config: &TlsConfig,
+        tls: &Tls,
+        authorities: &[u8],
+    ) -> Result<Option<Self>, CertificatesError> {
+        let Some(path) = &config.revocations else { return Ok(None) };
+        Ok(Some(Self {
+            file: read_file("tls.revocations", path)?,
+            // `tls` was made from these, so they are valid.
+            authorities: pem::certificates(authorities).unwrap_or_default(),
+            own_chain: tls.own_chain(),
+        }))
+    }
 
-    let lists = Revocations::parse(&read_file(key, path)?, &known)
-        .map_err(|reason| CertificatesError::Invalid { key, reason: reason.to_owned() })?;
-    tls.set_revocations(lists);
-    Ok(())
+    /// Gives the lists to `tls`, if they are valid and may replace its present ones.
+    fn apply(&self, tls: &Tls) -> Result<(), CertificatesError> {
+        let invalid = |error: RevocationsError| CertificatesError::Invalid {
+            key: "tls.revocations",
+            reason: error.to_string(),
+        };
+        let lists =
+            Revocations::parse(&self.file, &self.authorities, &self.own_chain).map_err(invalid)?;
+        lists.succeed(&tls.revocations()).map_err(invalid)?;
+        tls.set_revocations(lists);
+        Ok(())
+    }
 }
 
 /// Returns why peers with the same authorities refuse the certificate of `tls`.

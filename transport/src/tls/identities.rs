@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use der::{Tag, TagNumber, Tagged as _};
 use futures_rustls::pki_types::{CertificateDer, DnsName, ServerName, UnixTime};
 use futures_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
@@ -14,6 +13,7 @@ use futures_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
 use futures_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use futures_rustls::rustls::server::ParsedCertificate;
 use futures_rustls::rustls::{self, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use x509_parser::extensions::GeneralName;
 
 use super::certificate::{alternative_names, exact_names};
 use super::domain::ANY_NAME;
@@ -58,7 +58,8 @@ impl Identities {
             })?;
             let implied = implied_labels(label).ok_or_else(|| {
                 format!(
-                    "`{text}` has the label `{label}`; write one like n3, reader, writer or admin"
+                    "`{text}` has the label `{label}`; write one like n3, node, reader, writer or \
+                     admin"
                 )
             })?;
             if labels.insert(name, implied).is_some() {
@@ -80,10 +81,10 @@ impl Identities {
 
         let mut hosts = exact_names(der);
         let mut found: Vec<_> = hosts.iter().cloned().map(Name::Dns).collect();
-        for name in alternative_names(der).unwrap_or_default() {
-            match name.tag() {
-                URI_TAG => found.push(Name::Uri(name.value().to_vec())),
-                IP_TAG => found.push(Name::Ip(name.value().to_vec())),
+        for name in alternative_names(der) {
+            match name {
+                GeneralName::URI(uri) => found.push(Name::Uri(uri.into())),
+                GeneralName::IPAddress(ip) => found.push(Name::Ip(ip.to_vec())),
                 _ => {}
             }
         }
@@ -91,7 +92,11 @@ impl Identities {
         let labels: BTreeSet<_> =
             found.iter().filter_map(|it| self.labels.get(it)).flatten().collect();
         hosts.retain(|host| !host.ends_with(&self.suffix));
-        labels.into_iter().map(|label| format!("{label}{}", self.suffix)).chain(hosts).collect()
+        labels.into_iter().map(|label| self.name_of(label)).chain(hosts).collect()
+    }
+
+    fn name_of(&self, label: &str) -> String {
+        if label == ANY_NAME { label.to_owned() } else { format!("{label}{}", self.suffix) }
     }
 }
 
@@ -119,6 +124,9 @@ impl Name {
 fn implied_labels(label: &str) -> Option<Vec<String>> {
     if matches!(label, "reader" | "writer" | "admin") {
         return Some(vec![label.to_owned()]);
+    }
+    if label == "node" {
+        return Some(vec![label.to_owned(), ANY_NAME.to_owned()]);
     }
     let digits = label.strip_prefix('n').unwrap_or(label);
     let node: u64 = digits.parse().ok()?;
@@ -162,6 +170,3 @@ impl ServerCertVerifier for ChainVerifier {
         self.algorithms.supported_schemes()
     }
 }
-
-const URI_TAG: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(6) };
-const IP_TAG: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };

@@ -1,12 +1,9 @@
 //! Makes the settings from PEM texts. Mistakes that every peer would refuse are named here, and not
 //! at the first connection.
 
-use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use der::asn1::AnyRef;
-use der::{DateTime, Decode as _};
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use futures_rustls::rustls::client::WebPkiServerVerifier;
 use futures_rustls::rustls::client::danger::ServerCertVerifier;
@@ -15,8 +12,10 @@ use futures_rustls::rustls::server::danger::ClientCertVerifier;
 use futures_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use futures_rustls::rustls::{self, ClientConfig, NamedGroup, RootCertStore, ServerConfig};
 use thiserror::Error;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::x509::X509Version;
 
-use super::certificate::Certificate;
+use super::certificate::{self, Date};
 use super::identities::{ChainVerifier, Identities};
 use super::{Sides, Tls, TlsError, Verify, pem};
 
@@ -36,18 +35,18 @@ enum Flaw {
     #[error("belongs to the key, so the chain is in the wrong order; put it first")]
     NotFirst,
     #[error("expired at {0}; renew it")]
-    Expired(DateTime),
+    Expired(Date),
     #[error("is not valid before {0}; check the clock of this machine")]
-    NotYetValid(DateTime),
+    NotYetValid(Date),
     #[error("has X.509 version {0}; issue one of version 3, with a subject alternative name")]
-    Version(u8),
+    Version(u32),
     #[error("is that of an authority (CA:TRUE); let the authority issue one for this process")]
     Authority,
 }
 
 #[derive(Debug, Error)]
 enum KeyError {
-    #[error("the key is corrupt, or none of RSA with 2048 to 4096 bits, P-256, P-384 and Ed25519")]
+    #[error("{}", pem::PemError::Key)]
     Unsupported,
     #[error("the key belongs to another certificate")]
     Foreign,
@@ -61,8 +60,8 @@ impl Tls {
     /// peers reach this process, or have the names that [`in_domain`](Self::in_domain) lists. It
     /// must be valid for clients and for servers if the process is both, as each `Tcp` is.
     ///
-    /// The texts may have any line ends, none, or `\n` in their place, as environment variables do.
-    /// Text around the blocks is ignored.
+    /// Each argument is DER, or PEM in UTF-8 or in UTF-16 with a byte-order mark. PEM may have any
+    /// line ends or none, and comments between its blocks. A damaged block is an error.
     ///
     /// A signature that ring cannot check, or a broken name constraint, is no error: peers with
     /// other settings may accept it. With the feature `tracing`, an event warns of it.
@@ -137,11 +136,13 @@ impl Tls {
         identities: Option<Identities>,
     ) -> Result<Self, TlsError> {
         let provider = Arc::new(provider());
-        let roots = Arc::new(read_roots(authority).map_err(TlsError::Authority)?);
+        let authorities =
+            pem::certificates(authority).map_err(|it| TlsError::Authority(it.into()))?;
+        let roots = Arc::new(roots_of(&authorities).map_err(|it| TlsError::Authority(it.into()))?);
         let chain =
             pem::certificates(certificate).map_err(|it| TlsError::Certificate(it.into()))?;
         let key = pem::private_key(key).map_err(|error| TlsError::Key(error.into()))?;
-        check_identity(&chain, &key, &roots, &provider)?;
+        check_identity(&chain, &key, &authorities, &provider)?;
 
         let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
         let servers = servers.build().map_err(|error| TlsError::Authority(error.into()))?;
@@ -186,12 +187,11 @@ pub(super) fn provider() -> CryptoProvider {
     provider
 }
 
-fn read_roots(authority: &[u8]) -> Result<RootCertStore, Box<dyn Error + Send + Sync>> {
-    let certificates = pem::certificates(authority)?;
-    let count = certificates.len();
+fn roots_of(authorities: &[CertificateDer<'_>]) -> Result<RootCertStore, ChainError> {
+    let count = authorities.len();
     let mut roots = RootCertStore::empty();
-    for (index, root) in certificates.into_iter().enumerate() {
-        roots.add(root).map_err(|_| ChainError { index, count, flaw: Flaw::Malformed })?;
+    for (index, root) in authorities.iter().enumerate() {
+        roots.add(root.clone()).map_err(|_| ChainError { index, count, flaw: Flaw::Malformed })?;
     }
     Ok(roots)
 }
@@ -200,24 +200,24 @@ fn read_roots(authority: &[u8]) -> Result<RootCertStore, Box<dyn Error + Send + 
 fn check_identity(
     chain: &[CertificateDer<'_>],
     key: &PrivateKeyDer<'_>,
-    roots: &RootCertStore,
+    authorities: &[CertificateDer<'_>],
     provider: &CryptoProvider,
 ) -> Result<(), TlsError> {
     let count = chain.len();
     let refuse = |index, flaw| TlsError::Certificate(ChainError { index, count, flaw }.into());
     let mut parsed = Vec::new();
     for (index, der) in chain.iter().enumerate() {
-        parsed.push(Certificate::parse(der).map_err(|_| refuse(index, Flaw::Malformed))?);
+        parsed.push(certificate::parse(der).ok_or_else(|| refuse(index, Flaw::Malformed))?);
     }
     match find_owner(&parsed, key, provider).map_err(|error| TlsError::Key(error.into()))? {
         0 => {}
         index => return Err(refuse(index, Flaw::NotFirst)),
     }
     let now = Duration::from_secs(UnixTime::now().as_secs());
-    if let Some((index, flaw)) = find_flaw_on_path(&parsed, roots, now) {
+    if let Some((index, flaw)) = find_flaw_on_path(&parsed, authorities, now) {
         return Err(refuse(index, flaw));
     }
-    if parsed[0].is_authority {
+    if parsed[0].is_ca() {
         return Err(refuse(0, Flaw::Authority));
     }
     ParsedCertificate::try_from(&chain[0]).map_err(|error| TlsError::Certificate(error.into()))?;
@@ -226,35 +226,37 @@ fn check_identity(
 
 /// Returns the position of the certificate that `key` belongs to.
 fn find_owner(
-    chain: &[Certificate<'_>],
+    chain: &[X509Certificate<'_>],
     key: &PrivateKeyDer<'_>,
     provider: &CryptoProvider,
 ) -> Result<usize, KeyError> {
     let key = provider.key_provider.load_private_key(key.clone_key());
     let key = key.map_err(|_| KeyError::Unsupported)?;
     let public_key = key.public_key().ok_or(KeyError::Unsupported)?;
-    let public_key = AnyRef::from_der(&public_key).map_err(|_| KeyError::Unsupported)?.value();
-    chain.iter().position(|it| it.public_key == public_key).ok_or(KeyError::Foreign)
+    chain.iter().position(|it| *it.public_key().raw == *public_key).ok_or(KeyError::Foreign)
 }
 
 /// Follows the issuers from the first certificate, and returns a flaw with its position. Peers
 /// ignore the certificates that they do not need, such as the root or an expired cross-signature.
 fn find_flaw_on_path(
-    chain: &[Certificate<'_>],
-    roots: &RootCertStore,
+    chain: &[X509Certificate<'_>],
+    authorities: &[CertificateDer<'_>],
     now: Duration,
 ) -> Option<(usize, Flaw)> {
+    let roots: Vec<_> = authorities.iter().filter_map(|der| certificate::parse(der)).collect();
     let mut index = 0;
     // The bound ends a circle of issuers.
     for _ in chain {
         if let Some(flaw) = find_flaw(&chain[index], now) {
             return Some((index, flaw));
         }
-        let issuer = chain[index].issuer;
-        if roots.roots.iter().any(|root| *root.subject == *issuer) {
+        let issuer = chain[index].issuer.as_raw();
+        if roots.iter().any(|root| root.subject.as_raw() == issuer) {
             return None;
         }
-        let is_intermediate = |it: &Certificate<'_>| it.subject == issuer && it.issuer != issuer;
+        let is_intermediate = |it: &X509Certificate<'_>| {
+            it.subject.as_raw() == issuer && it.issuer.as_raw() != issuer
+        };
         let issuers = (1..chain.len()).filter(|other| is_intermediate(&chain[*other]));
         // `false < true`: an issuer without a flaw is preferred.
         index = issuers.min_by_key(|other| find_flaw(&chain[*other], now).is_some())?;
@@ -262,13 +264,16 @@ fn find_flaw_on_path(
     None
 }
 
-fn find_flaw(certificate: &Certificate<'_>, now: Duration) -> Option<Flaw> {
-    if certificate.version != 3 {
-        Some(Flaw::Version(certificate.version))
-    } else if now > certificate.not_after.unix_duration() {
-        Some(Flaw::Expired(certificate.not_after))
-    } else if now + CLOCK_SKEW_MAX < certificate.not_before.unix_duration() {
-        Some(Flaw::NotYetValid(certificate.not_before))
+fn find_flaw(certificate: &X509Certificate<'_>, now: Duration) -> Option<Flaw> {
+    let not_before = Date(certificate.validity.not_before);
+    let not_after = Date(certificate.validity.not_after);
+    if certificate.version != X509Version::V3 {
+        // The field counts from 0.
+        Some(Flaw::Version(certificate.version.0.saturating_add(1)))
+    } else if now > not_after.unix_duration() {
+        Some(Flaw::Expired(not_after))
+    } else if now + CLOCK_SKEW_MAX < not_before.unix_duration() {
+        Some(Flaw::NotYetValid(not_before))
     } else {
         None
     }

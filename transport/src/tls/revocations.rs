@@ -1,133 +1,166 @@
-//! Certificate revocation lists (RFC 5280, section 5.1).
+//! The certificate revocation lists of a process.
 //!
-//! They are not given to rustls. It reads only the first list of an issuer, and refuses all
-//! certificates of a second authority with the same name, as during a change of the authority.
+//! They are not given to rustls. It reads only the first list of an issuer, compares names as
+//! bytes, and refuses all certificates of a second authority with the same name.
 //!
-//! ```text
-//! list          signed part | algorithm | signature
-//! signed part   version, optional | algorithm | issuer | dates | entries, optional | extensions
-//! entry         serial number | date | extensions, optional
-//! ```
+//! Source: Cooper et al., "Internet X.509 Public Key Infrastructure Certificate and CRL Profile"
+//! (RFC 5280, 2008), sections 5 and 6.3.
 
-use std::collections::BTreeSet;
+mod list;
 
-use der::asn1::AnyRef;
-use der::{Decode as _, Encode as _, Tag, Tagged as _};
-use futures_rustls::pki_types::pem::PemObject as _;
-use futures_rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use std::time::Duration;
 
-use super::certificate::{Certificate, items, malformed};
-use super::load::provider;
+use futures_rustls::pki_types::CertificateDer;
+use thiserror::Error;
+use x509_parser::certificate::X509Certificate;
 
-#[derive(Default, PartialEq)]
-pub(super) struct Revocations(Vec<List>);
+use super::certificate;
+use super::pem::{self, PemError};
+use list::{List, has_signed};
 
-#[derive(PartialEq)]
-struct List {
-    issuer: Vec<u8>,
-    /// The key that has signed the list. `None` if this process has no certificate of the issuer.
-    public_key: Option<Vec<u8>>,
-    serials: BTreeSet<Vec<u8>>,
+/// The lists of one file.
+///
+/// # Invariants
+///
+/// A list revokes only certificates that were signed by the key that has signed the list. Names do
+/// not count: tools spell one name in several ways, and two authorities may share a name.
+#[derive(Default)]
+pub(super) struct Revocations {
+    lists: Vec<List>,
+    /// The trusted authorities that are revoked themselves. A peer need not show their
+    /// certificates, so its chain alone would pass.
+    revoked_authorities: Vec<CertificateDer<'static>>,
+}
+
+/// Why a file of lists is refused. Lists count from 1.
+#[derive(Debug, Error)]
+pub(super) enum RevocationsError {
+    #[error(transparent)]
+    File(#[from] PemError),
+    #[error("list {number} is not a valid X.509 revocation list; fetch it again")]
+    Malformed { number: usize },
+    #[error(
+        "the list of `{issuer}` is not signed by the authority of that name; fetch it again, or \
+         remove it"
+    )]
+    NotSigned { issuer: String },
+    #[error(
+        "the signature of the list of `{issuer}` cannot be checked; sign it with RSA, Ed25519, or \
+         ECDSA with SHA-256 or SHA-384"
+    )]
+    Algorithm { issuer: String },
+    #[error(
+        "the list of `{issuer}` is indirect, or has an unknown critical extension; let each \
+         authority issue a plain list"
+    )]
+    Unsupported { issuer: String },
+    #[error(
+        "the list of `{issuer}` is older than the one in use; fetch the newest one, or restart to \
+         go back"
+    )]
+    Older { issuer: String },
+    #[error("the file lacks the list of `{issuer}`; add it again, or restart to go without it")]
+    Dropped { issuer: String },
 }
 
 impl Revocations {
-    /// Reads PEM or DER, and verifies the lists whose issuers are among `known`.
-    pub(super) fn parse(file: &[u8], known: &[CertificateDer<'_>]) -> Result<Self, &'static str> {
-        let known: Vec<_> = known.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
+    /// Reads the lists, and finds their signers among `authorities` and `own_chain`.
+    pub(super) fn parse(
+        file: &[u8],
+        authorities: &[CertificateDer<'static>],
+        own_chain: &[CertificateDer<'static>],
+    ) -> Result<Self, RevocationsError> {
+        let known = authorities.iter().chain(own_chain);
+        let known: Vec<_> = known.filter_map(|der| certificate::parse(der)).collect();
         let mut lists = Vec::new();
-        for der in split(file).filter(|all| !all.is_empty()).ok_or(MALFORMED)? {
-            let mut list = List::parse(&der).map_err(|_| MALFORMED)?;
-            let mut issuers = known.iter().filter(|it| it.subject == list.issuer).peekable();
-            if issuers.peek().is_some() {
-                let signer = issuers.find(|it| is_signed(&der, it.public_key) == Ok(true));
-                list.public_key = Some(signer.ok_or(NOT_SIGNED)?.public_key.to_vec());
-            }
-            lists.push(list);
+        for (number, der) in (1..).zip(pem::revocation_lists(file)?) {
+            lists.push(List::parse(der, number, &known)?);
         }
-        Ok(Self(lists))
+
+        let is_revoked = |der: &&CertificateDer<'static>| {
+            let Some(authority) = certificate::parse(der) else { return false };
+            lists.iter().any(|list| list.revokes(&authority, &[]))
+        };
+        let revoked_authorities = authorities.iter().filter(is_revoked).cloned().collect();
+        Ok(Self { lists, revoked_authorities })
+    }
+
+    /// Checks that these lists may replace `former`, and takes over the signers that peers have
+    /// shown. An outdated or half-written file would admit revoked peers again.
+    pub(super) fn succeed(&self, former: &Self) -> Result<(), RevocationsError> {
+        for list in &self.lists {
+            for old in &former.lists {
+                list.inherit_signer(old);
+            }
+        }
+
+        for old in former.newest() {
+            if self.newest().any(|list| list.is_older_than(old)) {
+                return Err(RevocationsError::Older { issuer: old.issuer.clone() });
+            }
+            if old.is_in_effect() && !self.lists.iter().any(|list| list.has_series_of(old)) {
+                return Err(RevocationsError::Dropped { issuer: old.issuer.clone() });
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether a certificate of `chain` is revoked.
     pub(super) fn has_any(&self, chain: &[CertificateDer<'_>]) -> bool {
-        self.0.iter().any(|list| chain.iter().any(|der| list.has(der)))
-    }
-}
-
-impl List {
-    fn parse(der: &[u8]) -> der::Result<Self> {
-        let [signed, _, _] = items(AnyRef::from_der(der)?)?[..] else { return malformed() };
-        let mut fields = items(signed)?;
-        fields.retain(|field| field.tag() != Tag::Integer);
-        let [_, issuer, date, optional @ ..] = &fields[..] else { return malformed() };
-        if !matches!(date.tag(), Tag::UtcTime | Tag::GeneralizedTime) {
-            return malformed();
+        if self.lists.is_empty() {
+            return false;
         }
+        let parsed: Option<Vec<_>> = chain.iter().map(|der| certificate::parse(der)).collect();
+        // A certificate that cannot be looked up must not pass.
+        let Some(chain) = parsed else { return true };
 
-        let mut serials = BTreeSet::new();
-        if let Some(entries) = optional.iter().find(|field| field.tag() == Tag::Sequence) {
-            for entry in items(*entries)? {
-                let [serial, _, ..] = items(entry)?[..] else { return malformed() };
-                serials.insert(serial.value().to_vec());
+        for list in &self.lists {
+            list.find_signer(&chain);
+        }
+        chain.iter().any(|certificate| self.has(certificate, &chain))
+    }
+
+    /// Returns the lists that have expired or have not applied yet. `now` is a Unix time.
+    pub(super) fn warnings(&self, now: Duration) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for list in self.newest() {
+            let name = format!("the list of `{}` in `tls.revocations`", list.issuer);
+            if !list.has_signer() {
+                warnings.push(format!(
+                    "{name} has not applied yet, because neither `tls.authorities` nor a peer has \
+                     shown the key that signed it: check that it is the right list"
+                ));
+            }
+            if let Some(date) = list.next_update.filter(|date| date.unix_duration() < now) {
+                warnings.push(format!(
+                    "{name} expired at {date}, and may lack later revocations: fetch a new one"
+                ));
             }
         }
-        Ok(Self { issuer: issuer.value().to_vec(), public_key: None, serials })
+        warnings
     }
 
-    fn has(&self, der: &[u8]) -> bool {
-        // A certificate that cannot be looked up must not pass.
-        let Ok(certificate) = Certificate::parse(der) else { return true };
-        certificate.issuer == self.issuer
-            && self.serials.contains(certificate.serial)
-            && self.public_key.as_ref().is_none_or(|key| is_signed(der, key) != Ok(false))
+    fn has(&self, certificate: &X509Certificate<'_>, chain: &[X509Certificate<'_>]) -> bool {
+        let mut revoked = self.revoked_authorities.iter().filter_map(|der| certificate::parse(der));
+        self.lists.iter().any(|list| list.revokes(certificate, chain))
+            || revoked.any(|authority| has_signed(authority.public_key().raw, certificate))
     }
-}
 
-/// Returns the lists of a file, in DER.
-fn split(file: &[u8]) -> Option<Vec<Vec<u8>>> {
-    if let Ok(lists) = AnyRef::new(Tag::Sequence, file).and_then(items) {
-        return lists.iter().map(|list| to_der(*list).ok()).collect();
+    /// Returns the lists that no other one in the file supersedes.
+    fn newest(&self) -> impl Iterator<Item = &List> {
+        self.lists.iter().filter(|list| !self.lists.iter().any(|other| list.is_older_than(other)))
     }
-    let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
-    CertificateRevocationListDer::pem_slice_iter(file).map(|it| Some(it.ok()?.to_vec())).collect()
-}
-
-/// Returns whether `public_key` has signed a list or a certificate.
-fn is_signed(der: &[u8], public_key: &[u8]) -> der::Result<bool> {
-    let [signed, algorithm, signature] = items(AnyRef::from_der(der)?)?[..] else {
-        return malformed();
-    };
-    let [kind, key] = items(AnyRef::new(Tag::Sequence, public_key)?)?[..] else {
-        return malformed();
-    };
-    // A bit string begins with the number of its unused bits.
-    let [0, key @ ..] = key.value() else { return malformed() };
-    let [0, signature @ ..] = signature.value() else { return malformed() };
-
-    let message = to_der(signed)?;
-    Ok(provider().signature_verification_algorithms.all.iter().any(|it| {
-        *it.signature_alg_id() == *algorithm.value()
-            && *it.public_key_alg_id() == *kind.value()
-            && it.verify_signature(key, &message, signature).is_ok()
-    }))
-}
-
-fn to_der(item: AnyRef<'_>) -> der::Result<Vec<u8>> {
-    let mut der = vec![0; item.encoded_len()?.try_into()?];
-    item.encode_to_slice(&mut der)?;
-    Ok(der)
 }
 
 /// Reads `file` with and without its `authority`, and looks both up as certificates.
 #[cfg(fuzzing)]
 pub fn fuzz_revocations(file: &[u8], authority: &[u8]) {
-    let chain = [authority, file].map(CertificateDer::from);
+    let chain = [authority, file].map(|der| CertificateDer::from(der.to_vec()));
     for known in [&chain[..1], &[]] {
-        if let Ok(lists) = Revocations::parse(file, known) {
-            std::hint::black_box(lists.has_any(&chain));
+        if let Ok(lists) = Revocations::parse(file, known, &[]) {
+            assert!(lists.succeed(&lists).is_ok());
+            std::hint::black_box((lists.has_any(&chain), lists.has_any(&chain[..1])));
+            std::hint::black_box(lists.warnings(Duration::MAX));
         }
     }
 }
-
-const MALFORMED: &str = "it is empty, corrupt or of another kind; give it CRLs in PEM or DER";
-const NOT_SIGNED: &str =
-    "a list is not signed by the authority that it names; fetch it again, or remove it";

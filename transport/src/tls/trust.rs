@@ -6,12 +6,11 @@ use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
-use der::DateTime;
 use futures::task::AtomicWaker;
 use futures_rustls::pki_types::{CertificateDer, ServerName};
 use quorate_core::Instant;
 
-use super::certificate::Certificate;
+use super::certificate::{Date, not_after};
 use super::{Domain, Sides, Tls, invalid};
 use crate::alarm::NEVER;
 use crate::socket::End;
@@ -26,7 +25,7 @@ pub(crate) struct Trust {
     name: Option<ServerName<'static>>,
     chain: Vec<CertificateDer<'static>>,
     /// The last second in which all of `chain` is valid.
-    not_after: Option<DateTime>,
+    not_after: Option<Date>,
     expires_at: Instant,
     /// The wall clock may jump, for example after a suspend, so `expires_at` is corrected.
     read_wall_clock_at: Instant,
@@ -68,7 +67,7 @@ impl Trust {
     /// Notes the certificates that the handshake has accepted.
     pub(super) fn set_chain(&mut self, now: Instant, chain: &[CertificateDer<'static>]) {
         self.chain = chain.to_vec();
-        let dates = chain.iter().filter_map(|der| Some(Certificate::parse(der).ok()?.not_after));
+        let dates = chain.iter().filter_map(|der| not_after(der));
         // A certificate that has expired already was not needed, or the verifier allows it.
         self.not_after = dates.filter(|date| !self.time_left(*date).is_zero()).min();
         self.read_wall_clock(now);
@@ -155,7 +154,7 @@ impl Trust {
     }
 
     /// Returns the time until the second `date` has passed, by the clock that rustls uses.
-    fn time_left(&self, date: DateTime) -> Duration {
+    fn time_left(&self, date: Date) -> Duration {
         let Sides { client, server, .. } = &*self.sides;
         let clock = if self.name.is_some() { &client.time_provider } else { &server.time_provider };
         let Some(wall) = clock.current_time() else { return Duration::MAX };

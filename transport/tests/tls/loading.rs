@@ -47,7 +47,7 @@ fn works(texts: &[impl AsRef<[u8]>; 3]) -> bool {
 
 type Edit = fn(&String) -> String;
 
-const LAYOUTS: [Edit; 15] = [
+const LAYOUTS: [Edit; 9] = [
     |text| format!("\u{feff}{}", text.replace('\n', "\r\n")),
     |text| text.replace('\n', "\r"),
     |text| format!("\n\n{}", text.replace('\n', " \n\n")),
@@ -55,15 +55,23 @@ const LAYOUTS: [Edit; 15] = [
     |text| text.trim_end().to_owned(),
     |text| text.replace('\n', " "),
     |text| text.replace('\n', ""),
-    |text| text.replace(' ', "\n"),
-    |text| text.replace('\n', "\\n"),
-    |text| text.replace('\n', "\\\\r\\\\n"),
-    |text| format!("{{\"pem\": \"{}\"}}", text.replace('\n', "\\n").replace('/', "\\/")),
-    |text| format!("export PEM='{text}'"),
     |text| text.replace("-----\n-----", "----------"),
     |text| text.replace("-----BEGIN", "Bag Attributes\n  name: caf\u{e9}\n\u{feff}-----BEGIN"),
-    |text| format!("Paste from -----BEGIN CERTIFICATE----- to -----END CERTIFICATE-----:\n{text}"),
 ];
+
+/// A parser that skips what it does not recognize would lose blocks of these.
+const REFUSED_LAYOUTS: [(Edit, &str); 6] = [
+    (|text| text.replace(' ', "\n"), "has encoded data outside of a block"),
+    (|text| text.replace('\n', "\\n"), "`\\n` in place of its line ends"),
+    (|text| text.replace('\n', "\\\\r\\\\n"), "`\\n` in place of its line ends"),
+    (|text| format!("\nexport PEM='{text}'"), "line 2 has other text before"),
+    (|text| format!("; {}", text.replace('\n', "")), "line 1 has other text before"),
+    (|text| text.replace("", "\0"), "UTF-16 without a byte-order mark"),
+];
+
+pub(super) fn utf16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    format!("\u{feff}{text}").encode_utf16().flat_map(to_bytes).collect()
+}
 
 #[test]
 fn texts_work_in_every_layout() {
@@ -72,8 +80,7 @@ fn texts_work_in_every_layout() {
         assert!(works(&texts.each_ref().map(edit)), "layout {index}");
     }
     for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-        let utf16 = |text| format!("\u{feff}{text}").encode_utf16().flat_map(to_bytes).collect();
-        assert!(works(&texts.each_ref().map::<_, Vec<u8>>(utf16)));
+        assert!(works(&texts.each_ref().map(|text| utf16(text, to_bytes))));
     }
     let parameters =
         "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
@@ -82,12 +89,39 @@ fn texts_work_in_every_layout() {
 }
 
 #[test]
+fn certificates_and_keys_work_in_der() {
+    let root = Authority::new();
+    let issuer = intermediate(&root, |_| {});
+    let (own, key) = issuer.sign(HOST, 4000);
+    let authorities = [&**Authority::new().0.der(), root.0.der()].concat();
+    assert!(works(&[authorities, [&**own.der(), issuer.0.der()].concat(), key.serialize_der()]));
+}
+
+#[test]
+fn a_layout_that_is_no_pem_is_named_in_each_argument() {
+    let texts = texts();
+    for (edit, reason) in REFUSED_LAYOUTS {
+        for index in 0..3 {
+            let mut texts = texts.clone();
+            texts[index] = edit(&texts[index]);
+            let error = from_pem(&texts).expect_err(reason).to_string();
+            assert!(error.contains(reason), "{index}: {error}");
+        }
+    }
+}
+
+#[test]
 fn an_authority_that_is_commented_out_is_not_trusted() {
     let [authority, chain, key] = texts();
     let other = Authority::new().0.pem();
-    for comment in [authority.replace('\n', ""), authority.replace('\n', "\n# ")] {
+    let one_per_line = authority.replace('\n', "").replace("----------", "-----\n# -----");
+    for comment in [one_per_line, authority.replace('\n', "\n# ")] {
         assert!(!works(&[&format!("{other}# {comment}\n"), &chain, &key]));
     }
+
+    // `cat` may have appended the second block to a comment without a line end.
+    let joined = format!("{other}# {}\n", authority.replace('\n', ""));
+    assert!(matches!(from_pem(&[joined, chain, key]), Err(TlsError::Authority(_))));
 }
 
 /// The key is damaged in several ways, and passed as each argument.
@@ -139,14 +173,14 @@ fn a_wrong_text_is_named_with_its_argument() {
         (chain.replacen("MII", "M?I", 1).into(), "not valid base64"),
         (key.clone().into(), "has a private key instead"),
         (chain.replace("CERTIFICATE", "CERTIFICATE REQUEST").into(), "signing request"),
-        (Authority::new().0.der().to_vec(), "convert them to PEM"),
+        (Authority::new().0.der()[..200].to_vec(), "convert each part to PEM"),
         (base64(chain.as_bytes()).into(), "base64 once more"),
     ];
     let for_keys: [(Vec<u8>, &str); 8] = [
         ("".into(), "the text is empty"),
         (chain.clone().into(), "has a certificate instead"),
         (other_key.public_key_pem().into(), "has a public key instead"),
-        (other_key.serialize_der(), "convert them to PEM"),
+        (other_key.serialize_der()[..50].to_vec(), "convert each part to PEM"),
         (other_key.serialize_pem().into(), "belongs to another certificate"),
         (junk.replace("CERTIFICATE", "PRIVATE KEY").into(), "none of RSA"),
         (key.replace("PRIVATE", "ENCRYPTED PRIVATE").into(), "the key is encrypted"),

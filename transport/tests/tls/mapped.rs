@@ -1,4 +1,4 @@
-//! Identities that the settings map, and revocation lists.
+//! Identities that the settings map.
 
 use std::fs;
 use std::time::Duration;
@@ -9,28 +9,27 @@ use quorate_sim::{Knobs, Network, VirtualTime};
 use quorate_transport::rpc::Request;
 use quorate_transport::tcp::{self, Tcp};
 use quorate_transport::{Certificates, TlsConfig};
-use rcgen::{
-    CertificateRevocationList, CertificateRevocationListParams, RevokedCertParams, SanType,
-};
+use rcgen::SanType;
 use tempfile::TempDir;
 
+use super::revoking::pem;
 use super::{Authority, refusal};
-use crate::calls::{PATIENCE, echo, simulate};
+use crate::calls::{PATIENCE, simulate};
 
-struct Files {
-    authority: Authority,
+pub(super) struct Files {
+    pub(super) authority: Authority,
     folder: TempDir,
 }
 
-const ONE: &str = "spiffe://corp/one";
-const TWO: &str = "spiffe://corp/two";
+pub(super) const ONE: &str = "spiffe://corp/one";
+pub(super) const TWO: &str = "spiffe://corp/two";
 
 impl Files {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { authority: Authority::new(), folder: TempDir::new().expect("there is room") }
     }
 
-    fn config(&self, issuer: &Authority, name: &str, serial: u64) -> TlsConfig {
+    pub(super) fn config(&self, issuer: &Authority, name: &str, serial: u64) -> TlsConfig {
         let (certificate, key) = issuer.sign_with(name, |params| {
             params.serial_number = Some(serial.into());
             params.distinguished_name = rcgen::DistinguishedName::new();
@@ -63,42 +62,13 @@ impl Files {
         config
     }
 
-    fn issue(&self, name: &str, serial: u64) -> Certificates {
+    pub(super) fn issue(&self, name: &str, serial: u64) -> Certificates {
         load(self.config(&self.authority, name, serial))
     }
 }
 
-fn load(config: TlsConfig) -> Certificates {
+pub(super) fn load(config: TlsConfig) -> Certificates {
     Certificates::load(config, Vec::new()).expect("the files are valid")
-}
-
-fn list(authority: &Authority, serial: u64) -> CertificateRevocationList {
-    let date = rcgen::date_time_ymd(2020, 1, 1);
-    let params = CertificateRevocationListParams {
-        this_update: date,
-        next_update: rcgen::date_time_ymd(2021, 1, 1),
-        crl_number: 1.into(),
-        issuing_distribution_point: None,
-        revoked_certs: vec![RevokedCertParams {
-            serial_number: serial.into(),
-            revocation_time: date,
-            reason_code: None,
-            invalidity_date: None,
-        }],
-        key_identifier_method: rcgen::KeyIdMethod::Sha256,
-    };
-    params.signed_by(&authority.0).expect("the parameters are valid")
-}
-
-fn pem(authority: &Authority, serial: u64) -> String {
-    list(authority, serial).pem().expect("the list is valid")
-}
-
-/// Replaces the file of lists, and returns the warning.
-fn publish(to: &Certificates, lists: impl AsRef<[u8]>) -> String {
-    fs::write(to.config.revocations.as_ref().expect("it is set"), lists).expect("there is room");
-    to.reload();
-    to.warning().unwrap_or_default()
 }
 
 #[test]
@@ -145,6 +115,25 @@ fn nodes_connect_only_as_their_label() {
     {
         assert_eq!(are_linked(&names.map(|name| files.issue(name, 1))), is_linked, "{names:?}");
     }
+}
+
+#[test]
+fn a_name_with_the_label_node_is_any_node_and_no_administrator() {
+    let files = Files::new();
+    let pod = |name, node: u8| {
+        let mut config = files.config(&files.authority, name, 1);
+        config.identities.insert("spiffe://corp/ns/shop/sa/shop".into(), "node".into());
+        Certificates::load(config, vec![format!("n{node}.q.test"), "node.q.test".into()])
+    };
+    let pods = [1, 2].map(|node| pod("spiffe://corp/ns/shop/sa/shop", node).unwrap());
+    assert_eq!(pods[0].warning(), None);
+    assert_eq!(pods[0].tls.names(), ["*", "node.q.test"]);
+    assert!(are_linked(&pods));
+
+    let stranger = "spiffe://corp/ns/shop/sa/other";
+    assert!(pod(stranger, 1).is_err());
+    let [_, second] = pods;
+    assert!(!are_linked(&[files.issue(stranger, 1), second]));
 }
 
 #[test]
@@ -195,7 +184,7 @@ fn an_invalid_entry_is_an_error() {
         ("", "n1"),
         ("a:70", "n1"),
         ("ops.corp", "reader"),
-        ("a", "node"),
+        ("*", "node"),
         ("a", "n+1"),
         ("a", ""),
     ] {
@@ -204,51 +193,4 @@ fn an_invalid_entry_is_an_error() {
         let error = Certificates::load(config, Vec::new()).unwrap_err().to_string();
         assert!(error.contains("`tls.identities`"), "{error}");
     }
-}
-
-#[test]
-fn a_revoked_peer_is_shut_out_by_servers_and_by_clients() {
-    let files = Files::new();
-    for (side, serial) in [(0, 2), (1, 1)] {
-        let both = [files.issue(ONE, 1), files.issue(TWO, 2)];
-        simulate(async |place| {
-            let server = place.with(|it| it.tls = Some(both[0].tls.clone())).server(echo);
-            let dial =
-                || place.with(|it| it.tls = Some(both[1].tls.clone())).client(server.address());
-            let open = dial();
-            assert!(open.call("tea", PATIENCE).await.is_ok());
-
-            let lists = pem(&files.authority, 99) + &pem(&files.authority, serial);
-            assert_eq!(publish(&both[side], lists), "");
-            assert!(open.call("tea", PATIENCE).await.is_err());
-            assert!(dial().call("tea", PATIENCE).await.is_err());
-
-            assert_eq!(publish(&both[side], pem(&files.authority, 99)), "");
-            assert!(dial().call("tea", PATIENCE).await.is_ok());
-        });
-    }
-}
-
-#[test]
-fn a_list_loads_despite_the_own_certificate_and_outlasts_bad_files() {
-    let files = Files::new();
-    let own = files.issue(ONE, 1);
-    fs::write(&own.config.key, "").unwrap();
-    assert!(publish(&own, list(&files.authority, 1).der()).contains("it is revoked"));
-
-    let good = pem(&files.authority, 99);
-    let cut = good.clone() + &good[..100];
-    for bad in [String::new(), cut, files.authority.0.pem(), pem(&Authority::new(), 99)] {
-        let warning = publish(&own, bad);
-        assert!(warning.contains("lists stay") && warning.contains("it is revoked"), "{warning}");
-    }
-}
-
-#[test]
-fn a_list_does_not_affect_another_authority_of_the_same_name() {
-    let files = Files::new();
-    let other = Authority::new();
-    let own = files.issue(ONE, 1);
-    fs::write(&own.config.authorities, files.authority.0.pem() + &other.0.pem()).unwrap();
-    assert_eq!(publish(&own, pem(&other, 1)), "");
 }

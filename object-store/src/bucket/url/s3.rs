@@ -1,10 +1,12 @@
 //! Builds a client for S3 from the environment and the query of a URL.
 
+use std::fmt::Display;
 use std::time::Duration;
 use std::{env, fs};
 
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::{BackoffConfig, Certificate, ClientOptions, RetryConfig};
+use quorate_transport::pem;
 use url::Url;
 
 use super::Retries;
@@ -61,14 +63,18 @@ fn trusted_authorities() -> Result<ClientOptions, Error> {
         return Ok(ClientOptions::new());
     };
 
-    let text = fs::read_to_string(path)
+    let file = fs::read(path)
         .map_err(|error| Error::invalid(format!("cannot read AWS_CA_BUNDLE: {error}")))?;
-    let pem = text.trim_start_matches('\u{feff}').as_bytes();
-    let certificates = Certificate::from_pem_bundle(pem).unwrap_or_default();
-    if certificates.is_empty() {
-        return Err(Error::invalid("AWS_CA_BUNDLE must name a file of certificates in PEM"));
+    let invalid = |reason: &dyn Display| {
+        Error::invalid(format!("AWS_CA_BUNDLE must name a file of certificates in PEM: {reason}"))
+    };
+
+    let mut options = ClientOptions::new();
+    for der in pem::certificates(&file).map_err(|error| invalid(&error))? {
+        let certificate = Certificate::from_der(&der).map_err(|error| invalid(&error))?;
+        options = options.with_root_certificate(certificate);
     }
-    Ok(certificates.into_iter().fold(ClientOptions::new(), ClientOptions::with_root_certificate))
+    Ok(options)
 }
 
 /// Returns the variables, and after them the options of the query.

@@ -193,7 +193,7 @@ impl Session {
         let trip = local.now.saturating_duration_since(push.sent_at);
 
         // Scale the size of this push to the target time, by a factor of at most `GROWTH`.
-        let bytes = if trip <= target / GROWTH.into() {
+        let bytes = if trip <= target / u32::from(GROWTH) {
             push.bytes * usize::from(GROWTH)
         } else {
             let fitting = push.bytes as u128 * target.as_nanos() / trip.as_nanos();

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_systems::Failure;
+use quorate_transport::pem::{self, PemError};
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::ring;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use tokio_rustls::server::TlsStream;
@@ -129,8 +129,8 @@ impl Files {
             verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build()?;
         }
 
-        let chain = self.certificate.items("certificate")?;
-        let key = self.key.items("unencrypted private key")?.remove(0);
+        let chain = self.certificate.parse(pem::certificates)?;
+        let key = self.key.parse(pem::private_key)?;
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier);
@@ -152,7 +152,7 @@ impl PemFile {
     fn roots(&self) -> Result<RootCertStore, Failure> {
         let name = self.path.display();
         let mut roots = RootCertStore::empty();
-        for certificate in self.items("certificate")? {
+        for certificate in self.parse(pem::certificates)? {
             roots.add(certificate).map_err(|error| format!("{name}: {error}"))?;
         }
 
@@ -166,19 +166,10 @@ impl PemFile {
         Ok(roots)
     }
 
-    /// Returns the items of one kind, at least one.
-    fn items<T: PemObject>(&self, kind: &str) -> Result<Vec<T>, Failure> {
+    fn parse<T>(&self, read: fn(&[u8]) -> Result<T, PemError>) -> Result<T, Failure> {
         let name = self.path.display();
-        let mut bytes =
-            self.bytes.clone().map_err(|error| format!("cannot read {name}: {error}"))?;
-        // PEM is ASCII, so this removes byte order marks, and the padding of UTF-16.
-        bytes.retain(|byte| byte.is_ascii() && *byte != 0);
-        let lines: Vec<&[u8]> =
-            bytes.split(|byte| b"\r\n".contains(byte)).map(<[u8]>::trim_ascii).collect();
-        match T::pem_slice_iter(&lines.join(&b'\n')).collect::<Result<Vec<T>, _>>() {
-            Ok(items) if !items.is_empty() => Ok(items),
-            _ => Err(format!("{name} has no {kind} in the format PEM").into()),
-        }
+        let bytes = self.bytes.as_ref().map_err(|error| format!("cannot read {name}: {error}"))?;
+        Ok(read(bytes).map_err(|error| format!("cannot use {name}: {error}"))?)
     }
 }
 
