@@ -1,6 +1,8 @@
 //! The commands for hosts, with mTLS and parts of six kinds.
 
 use std::fs;
+#[cfg(unix)]
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::join_all;
@@ -168,6 +170,62 @@ async fn a_backup_under_load_restores_all_parts_with_constant_money() {
     let balances = balances.await;
     assert!(balances[1] >= balance.max(1) && balances.iter().sum::<i64>() == 0, "{balances:?}");
     write(&restored, last + 100).await;
+}
+
+#[tokio::test]
+async fn hosts_that_share_one_name_form_a_cluster_and_are_no_administrators() {
+    let site = prepare().await;
+    let identities =
+        "[tls.identities]\n'n1.shop.example' = 'node'\n'admin.shop.example' = 'admin'\n";
+    site.append("client.toml", identities);
+    for id in 1..=3 {
+        let path = site.path(&format!("n{id}.toml"));
+        let text = fs::read_to_string(&path).unwrap().replace(&format!("/n{id}."), "/n1.");
+        fs::write(path, text + identities).unwrap();
+    }
+    let services = start_all(&site, true).await;
+    wait_for_health(&site).await;
+    write(&services, 1).await;
+    site.succeed("backup all.bak").await;
+
+    let client = fs::read_to_string(site.path("client.toml")).unwrap();
+    fs::write(site.path("pod.toml"), client.replace("/admin.", "/n1.")).unwrap();
+    for command in ["backup pod.bak", "remove 3"] {
+        site.fail(&format!("{command} --config pod.toml"), "lacks the right `admin`").await;
+    }
+    join_all(services.iter().map(|it| it.host.stop())).await;
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn all_files_of_a_host_are_private_and_earlier_ones_become_so() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let site = prepare().await;
+    let mode = |path: &PathBuf| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    // The second run finds the modes that a umask of 022 gives.
+    for (is_first, directory_mode) in [(true, 0o700), (false, 0o755)] {
+        let services = start_all(&site, is_first).await;
+        wait_for_health(&site).await;
+        write(&services, 1).await;
+        join_all(services.iter().map(|it| it.host.stop())).await;
+
+        let paths = tree(site.path("data1"));
+        assert!(paths.len() > 30, "{paths:?}");
+        for path in paths {
+            let (expected, open) =
+                if path.is_dir() { (directory_mode, 0o755) } else { (0o600, 0o644) };
+            assert_eq!(mode(&path), expected, "{path:?}");
+            fs::set_permissions(path, fs::Permissions::from_mode(open)).unwrap();
+        }
+    }
+}
+
+/// Returns `root` and all that is below it.
+#[cfg(unix)]
+fn tree(root: PathBuf) -> Vec<PathBuf> {
+    let entries = fs::read_dir(&root).into_iter().flatten();
+    entries.flat_map(|entry| tree(entry.unwrap().path())).chain([root]).collect()
 }
 
 #[tokio::test]

@@ -169,8 +169,9 @@ impl Shared {
             .map_err(|error| format!("the host cannot read the call, and may be older: {error}"))?;
 
         let access = self.context.security.access();
-        // Other hosts have admin rights, because they forward the requests of operators.
-        let node_right = access.is_node(call).then_some(Right::Admin);
+        // Other hosts carry out the steps of an operator's request, but never begin one.
+        let is_step = !matches!(request, Request::Change { .. } | Request::Backup { .. });
+        let node_right = (is_step && access.is_node(call)).then_some(Right::Admin);
         let needed = request.needed_right();
         // `None` compares below every right, so a caller without any right is refused.
         if access.right_of(call).max(node_right) < Some(needed) {
