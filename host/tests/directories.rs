@@ -91,10 +91,13 @@ async fn an_operator_names_the_owner_of_a_bare_log() {
     assert!(matches!(start(config.clone()).await, Err(StartError::NoOwner { .. })));
 
     let text = "\u{feff}n1\u{a0}notes  default\r\n";
-    for bytes in [text.into(), Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))] {
-        fs::write(config.data.join("NODE"), bytes).unwrap();
-        assert_eq!(all(&start(config.clone()).await.unwrap()).await, ["tea"]);
-    }
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    fs::write(config.data.join("NODE"), utf16).unwrap();
+    let error = format!("{:?}", start(config.clone()).await.unwrap_err());
+    assert!(error.contains("save it as UTF-8"), "{error}");
+
+    fs::write(config.data.join("NODE"), text).unwrap();
+    assert_eq!(all(&start(config.clone()).await.unwrap()).await, ["tea"]);
 }
 
 #[tokio::test]

@@ -250,9 +250,10 @@ pub(crate) const fn check_address(address: SocketAddr) -> Result<(), ConfigError
     Ok(())
 }
 
-/// Returns the items of a list with commas or white space, as variables and files have it.
+/// Returns the items of a list with commas or white space, as variables and files have it. Files of
+/// Windows begin with a byte-order mark.
 pub(crate) fn split_list(text: &str) -> impl Iterator<Item = &str> + Clone {
-    text.split(',').flat_map(str::split_whitespace)
+    text.split([',', '\u{feff}']).flat_map(str::split_whitespace)
 }
 
 /// The size by which encryption makes a datagram longer.

@@ -236,7 +236,7 @@ fn mistakes_in_rings_are_refused_and_no_text_shows_a_key() {
     ] {
         assert_eq!(text.parse::<Keyring>(), Err(expected));
     }
-    let keyring: Keyring = format!("{}\r\n", key.to_uppercase()).parse().unwrap();
+    let keyring: Keyring = format!("\u{feff}{}\r\n", key.to_uppercase()).parse().unwrap();
     assert_eq!(Keyring::new(&[[0xc7; 32]]).as_ref(), Ok(&keyring));
     assert_eq!(format!("{keyring:?}"), "Keyring([key])");
 

@@ -170,18 +170,16 @@ impl<D: Disk> DataDir<D> {
     /// host writes `n1 host CLUSTER` to [`HOST_OWNER`] instead. Because these forms differ, each
     /// kind of process refuses the directories of the others.
     pub fn owner(&self) -> io::Result<Option<String>> {
-        let file = match self.read(HOST_OWNER)? {
-            None => self.read(OWNER)?,
-            Some(bytes) => Some(bytes),
+        let file = match self.read_text(HOST_OWNER)? {
+            None => self.read_text(OWNER)?,
+            Some(text) => Some(text),
         };
-        let Some(mut bytes) = file else { return Ok(None) };
-        bytes.truncate(OWNER_BYTES_MAX);
+        let Some(text) = file else { return Ok(None) };
 
-        // An operator may have written the file in an editor. Accept UTF-16, a byte-order mark and
-        // any white space, by dropping zero bytes and keeping only the words of printable ASCII.
-        bytes.retain(|byte| *byte != 0);
-        let words = bytes.split(|byte| !byte.is_ascii_graphic()).filter(|word| !word.is_empty());
-        Ok(Some(words.map(String::from_utf8_lossy).collect::<Vec<_>>().join(" ")))
+        // The owner appears in messages, so its length and its characters are limited.
+        let text: String = text.chars().take(OWNER_LENGTH_MAX).collect();
+        let words = text.split(|it: char| !it.is_ascii_graphic()).filter(|word| !word.is_empty());
+        Ok(Some(words.collect::<Vec<_>>().join(" ")))
     }
 
     /// Writes the file `NODE`.
@@ -193,6 +191,16 @@ impl<D: Disk> DataDir<D> {
     pub fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         let Some(file) = not_found_as_none(self.disk.open(name))? else { return Ok(None) };
         Ok(Some(Source::peek(&file)?.bytes(0, FILE_BYTES_MAX)?.to_vec()))
+    }
+
+    /// Like [`read`](Self::read), for a file in UTF-8 that an operator may have saved in an editor.
+    pub fn read_text(&self, name: &str) -> io::Result<Option<String>> {
+        let Some(bytes) = self.read(name)? else { return Ok(None) };
+        let Ok(text) = String::from_utf8(bytes) else {
+            let reason = format!("the file {name} is corrupt, or not in UTF-8: save it as UTF-8");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+        };
+        Ok(Some(text.trim_start_matches('\u{feff}').to_owned()))
     }
 
     /// Replaces a small file, atomically and durably. Costs two syncs.
@@ -240,8 +248,8 @@ pub const HOST_DIRECTORY: &str = "_host";
 /// The file in which a host notes the name and the members of a part.
 pub const PART: &str = "PART";
 
-/// Room for an id and two names, in any encoding.
-const OWNER_BYTES_MAX: usize = 1024;
+/// Room for an id and two names.
+const OWNER_LENGTH_MAX: usize = 1024;
 
 /// The most that `read` loads into memory.
 const FILE_BYTES_MAX: usize = 1 << 20;

@@ -63,8 +63,8 @@ pub(super) struct HostEntry {
 
 impl Catalog {
     pub(super) fn read(directory: &DataDir) -> io::Result<Self> {
-        let Some(bytes) = directory.read(FILE)? else { return Ok(Self::default()) };
-        Self::parse(&text_of(&bytes)).ok_or_else(|| io::Error::other(CORRUPT))
+        let Some(text) = directory.read_text(FILE)? else { return Ok(Self::default()) };
+        Self::parse(&text).ok_or_else(|| io::Error::other(CORRUPT))
     }
 
     /// Returns `None` if the text is truncated, or has a line that this version does not know.
@@ -203,14 +203,6 @@ pub(super) fn members_text(members: &BTreeSet<NodeId>) -> String {
 
 pub(super) fn parse_members(text: &str) -> Option<BTreeSet<NodeId>> {
     text.split(',').map(|number| number.parse().ok().map(NodeId)).collect()
-}
-
-/// Returns the ASCII text of a file that an editor may have saved with a byte-order mark, or in
-/// UTF-16.
-pub(super) fn text_of(bytes: &[u8]) -> String {
-    let marks: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
-    let bytes = marks.iter().find_map(|mark| bytes.strip_prefix(*mark)).unwrap_or(bytes);
-    String::from_utf8_lossy(bytes).replace('\0', "")
 }
 
 pub(super) const FILE: &str = "host.catalog";

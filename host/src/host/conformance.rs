@@ -6,7 +6,7 @@ use quorate_core::{Bytes, BytesMut, NodeId, Wire};
 use super::admin::{Request, Statuses};
 use super::backup::{CaptureReply, Form};
 use super::bootstrap::Survey;
-use super::catalog::{Catalog, text_of};
+use super::catalog::Catalog;
 use super::part_file::PartFile;
 use super::preamble::{Answer, Channel, Preamble};
 use super::{MemberChange, Selection};
@@ -131,11 +131,16 @@ fn answers_keep_their_bytes() {
 
 #[test]
 fn a_catalog_is_read_as_editors_save_it_but_not_if_it_is_cut() {
+    let directory = tempfile::tempdir().unwrap();
+    let read = |bytes: &[u8]| {
+        std::fs::write(directory.path().join("host.catalog"), bytes).unwrap();
+        Catalog::read(&quorate_wal::data_dir::DataDir::create(directory.path()).unwrap())
+    };
     let edited = format!("\u{feff}{}", CATALOG.replace('\n', " \r\n"));
+    assert_eq!(read(edited.as_bytes()).unwrap().to_string(), CATALOG);
     let utf16: Vec<u8> = edited.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for bytes in [edited.as_bytes(), &utf16] {
-        assert_eq!(Catalog::parse(&text_of(bytes)).unwrap().to_string(), CATALOG);
-    }
+    assert!(read(&utf16).unwrap_err().to_string().contains("save it as UTF-8"));
+
     for end in 0..CATALOG.len() - 1 {
         assert_eq!(Catalog::parse(&CATALOG[..end]), None);
     }

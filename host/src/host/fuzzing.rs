@@ -10,7 +10,7 @@ use quorate_wal::data_dir::{DataDir, Place};
 use super::admin::{Request, Statuses};
 use super::backup::{CaptureReply, verify_backup};
 use super::bootstrap::Survey;
-use super::catalog::{Catalog, text_of};
+use super::catalog::Catalog;
 use super::check_address;
 use super::part_file::PartFile;
 use super::preamble::Preamble;
@@ -25,7 +25,7 @@ pub fn decode_all(input: &[u8]) {
     round_trip::<Statuses>(input);
     round_trip::<CaptureReply>(input);
 
-    let text = text_of(input);
+    let text = String::from_utf8_lossy(input);
     _ = check_address(&text);
     if let Some(catalog) = Catalog::parse(&format!("quorate-catalog 1\n{text}\nend")) {
         assert_eq!(Catalog::parse(&catalog.to_string()), Some(catalog));

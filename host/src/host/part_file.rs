@@ -10,7 +10,7 @@ use std::{fmt, io};
 use quorate_core::NodeId;
 use quorate_wal::data_dir::{DataDir, PART, Place};
 
-use super::catalog::{members_text, parse_members, text_of};
+use super::catalog::{members_text, parse_members};
 use super::preamble::is_part_name;
 use crate::config::check_name;
 
@@ -25,8 +25,8 @@ pub(super) struct PartFile {
 
 impl PartFile {
     pub(super) fn read(directory: &DataDir) -> io::Result<Option<Self>> {
-        let Some(bytes) = directory.read(PART)? else { return Ok(None) };
-        Self::parse(&text_of(&bytes)).map(Some).ok_or_else(|| io::Error::other(CORRUPT))
+        let Some(text) = directory.read_text(PART)? else { return Ok(None) };
+        Self::parse(&text).map(Some).ok_or_else(|| io::Error::other(CORRUPT))
     }
 
     pub(super) fn parse(line: &str) -> Option<Self> {

@@ -31,10 +31,11 @@ impl Reader {
 
         let line_starts: Vec<usize> = text.match_indices('\n').map(|(at, _)| at + 1).collect();
         let line_of = |offset: usize| 1 + line_starts.partition_point(|start| *start <= offset);
-        let table = DeTable::parse(&text).map_err(|error| ConfigError::Syntax {
-            path: path.to_owned(),
-            line: line_of(error.span().map_or(0, |span| span.start)),
-            reason: error.message().to_owned(),
+        let table = DeTable::parse(&text).map_err(|error| {
+            let line = line_of(error.span().map_or(0, |span| span.start));
+            let content = text.lines().nth(line - 1).unwrap_or_default();
+            let reason = explain(error.message(), content);
+            ConfigError::Syntax { path: path.to_owned(), line, reason }
         })?;
 
         environment.retain(|name, _| name.starts_with(prefix));
@@ -96,17 +97,23 @@ fn read_text(path: &Path) -> io::Result<String> {
         return Err(invalid("it has more than 1 MiB"));
     }
 
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        String::from_utf16(&units).ok()
-    };
-    let text = match bytes.first_chunk() {
-        Some([0xff, 0xfe]) => utf16(u16::from_le_bytes),
-        Some([0xfe, 0xff]) => utf16(u16::from_be_bytes),
-        _ => str::from_utf8(&bytes).ok().map(str::to_owned),
-    };
-    let text = text.ok_or_else(|| invalid("save it as UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    if is_malformed {
+        return Err(invalid("it is cut off, or has another encoding; save it as UTF-8"));
+    }
+    Ok(text.into_owned())
+}
+
+/// Returns the reason of a syntax error in `line`. An editor does not show a wrong encoding, so
+/// the parser's reason alone would be a riddle.
+fn explain(reason: &str, line: &str) -> String {
+    if line.contains(['\0', '\u{feff}']) {
+        format!("{reason}; the line has a byte-order mark or UTF-16: save the whole file as UTF-8")
+    } else if line.is_ascii() {
+        reason.to_owned()
+    } else {
+        format!("{reason}; check the characters outside of ASCII, and the encoding of the line")
+    }
 }
 
 const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -350,8 +350,9 @@ fn contents(config: &Config) -> Result<Contents, StartError> {
 
 /// Returns the text of a file without the marks and spaces that editors add.
 pub(crate) fn read(config: &Config, name: &str) -> Result<Option<String>, StartError> {
-    let Some(bytes) = read_bytes(config, name)? else { return Ok(None) };
-    Ok(Some(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').trim().to_owned()))
+    let Some(directory) = find(config)? else { return Ok(None) };
+    let text = directory.read_text(name).map_err(failed(config.data.join(name)))?;
+    Ok(text.map(|text| text.trim().to_owned()))
 }
 
 fn read_bytes(config: &Config, name: &str) -> Result<Option<Vec<u8>>, StartError> {

@@ -11,7 +11,7 @@ use quorate_wal::DirectoryFile;
 use quorate_wal::data_dir::{DataDir, Place};
 
 use super::{ALL_PARTS, LOGS, RECOVER, RECOVERING, REGROW, STATE, SURVIVOR, clear};
-use crate::host::catalog::{members_text, parse_members, text_of};
+use crate::host::catalog::{members_text, parse_members};
 use crate::host::{Attached, MemberChange, Part};
 
 /// The role of a part in a recovery.
@@ -44,11 +44,11 @@ impl Recoveries {
     /// Reads and deletes `host.recover`. A later start must not recover again, because that would
     /// drop the members added since, along with their newest writes.
     pub(crate) fn take_from(directory: &DataDir) -> io::Result<Self> {
-        let Some(bytes) = directory.read(RECOVER)? else { return Ok(Self::default()) };
+        let Some(text) = directory.read_text(RECOVER)? else { return Ok(Self::default()) };
         directory.remove(RECOVER)?;
 
         let mut wanted = BTreeMap::new();
-        for (name, role) in text_of(&bytes).lines().filter_map(|line| line.split_once(' ')) {
+        for (name, role) in text.lines().filter_map(|line| line.split_once(' ')) {
             // A later command overrides the earlier ones.
             if name == ALL_PARTS {
                 wanted.clear();
@@ -202,8 +202,8 @@ impl Part {
 
 /// Returns the members that a restored part has yet to add. Blocks on disk I/O.
 pub(crate) fn read_pending_members(place: &Place) -> io::Result<Vec<NodeId>> {
-    let bytes = DataDir::new(place.open()?).read(REGROW)?.unwrap_or_default();
-    Ok(parse_members(text_of(&bytes).trim()).into_iter().flatten().collect())
+    let text = DataDir::new(place.open()?).read_text(REGROW)?.unwrap_or_default();
+    Ok(parse_members(text.trim()).into_iter().flatten().collect())
 }
 
 fn read(place: &Place, name: &str) -> io::Result<impl Read + use<>> {

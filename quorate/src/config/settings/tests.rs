@@ -93,6 +93,24 @@ fn files_of_windows_are_read_as_usual() {
 }
 
 #[test]
+fn a_file_with_a_broken_encoding_is_refused_with_the_cause() {
+    let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let marked = format!("\u{feff}{LEAST}");
+    let files: [(Vec<u8>, &str); 6] = [
+        (format!("# first file\n{marked}").into(), "byte-order mark"),
+        (utf16(LEAST), "UTF-16"),
+        ([b"# first file\n", &utf16(&marked)[..]].concat(), "save it as UTF-8"),
+        ([&utf16(&marked)[..], b"lease_reads = false\n"].concat(), "the encoding of the line"),
+        ([&utf16(&marked)[..], b"#"].concat(), "cut off"),
+        ([b"# caf\xe9\n", LEAST.as_bytes()].concat(), "save it as UTF-8"),
+    ];
+    for (bytes, cause) in files {
+        let error = read(bytes, &[]).expect_err(cause);
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn a_mistake_is_reported_with_its_file_its_line_and_its_key() {
     for (first_lines, expected) in [
         ("\nlisen = \"a:1\"", "node.toml:2: `lisen`: the key is unknown"),
