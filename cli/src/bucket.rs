@@ -13,6 +13,7 @@ use crate::arguments::{Cluster, StoppedNode};
 use crate::backups::{self, date_of, interrupted};
 use crate::hosts::Target;
 use crate::report::{Outcome, Report, bar, explain};
+use crate::secrets::query_of;
 
 /// A whole and verified backup in a temporary file.
 pub(crate) struct Spooled {
@@ -36,12 +37,15 @@ struct Numbered {
     stored: StoredBackup,
 }
 
-/// Returns `place` if it is a URL. Other schemes than `s3` count too, and are refused later.
+/// Returns `place` if it is meant as a URL. A mistyped one counts too, and is refused later: as a
+/// path, it would put its secret into a message or into the name of a file.
 pub(crate) fn url_of(place: &Path) -> Option<&str> {
     let text = place.to_str()?;
-    let (scheme, _) = text.split_once("://")?;
+    let (scheme, rest) = text.trim_start().split_once(':').unwrap_or_default();
     // A single letter is a drive of Windows.
-    (scheme.len() > 1 && scheme.chars().all(|it| it.is_ascii_alphanumeric())).then_some(text)
+    let has_scheme =
+        scheme.eq_ignore_ascii_case("s3") || scheme.len() > 1 && rest.starts_with("//");
+    (has_scheme || query_of(text).is_some() && !place.exists()).then_some(text)
 }
 
 pub(crate) async fn backup(url: &str, cluster: &Cluster, is_forced: bool) -> Outcome {

@@ -16,6 +16,7 @@ mod offline;
 mod ranges;
 mod recovery;
 mod report;
+mod secrets;
 mod status;
 
 use std::process::ExitCode;
@@ -29,7 +30,10 @@ use report::{Outcome, Stream};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let Arguments { command, json } = Arguments::parse();
+    let Arguments { command, json } = match Arguments::try_parse() {
+        Ok(arguments) => arguments,
+        Err(error) => return report::print_usage(&error),
+    };
     let is_piped = matches!(&command, Command::Backup { file, .. } if backups::is_pipe(file));
     let stream = if is_piped { Stream::Error } else { Stream::Output };
     report::print(run(command).await, json, stream)

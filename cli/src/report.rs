@@ -8,6 +8,8 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::{Value, json};
 
+use crate::secrets;
+
 /// The result of a command, for people and for programs.
 #[derive(Debug)]
 pub(crate) struct Report {
@@ -34,11 +36,12 @@ impl Report {
 
 /// Prints `outcome`, and returns the exit code.
 pub(crate) fn print(outcome: Outcome, is_json: bool, stream: Stream) -> ExitCode {
+    let outcome = outcome.map_err(|error| secrets::hide(&explain(&*error)));
     let (text, stream, is_good) = match outcome {
         Ok(report) if is_json => (report.json.to_string(), stream, report.is_good),
         Ok(report) => (printable(&report.text), stream, report.is_good),
-        Err(error) if is_json => (json!({ "error": explain(&*error) }).to_string(), stream, false),
-        Err(error) => (printable(&format!("quorate: {}", explain(&*error))), Stream::Error, false),
+        Err(error) if is_json => (json!({ "error": error }).to_string(), stream, false),
+        Err(error) => (printable(&format!("quorate: {error}")), Stream::Error, false),
     };
     let written = match stream {
         Stream::Output => writeln!(io::stdout(), "{}", text.trim_end()),
@@ -47,6 +50,15 @@ pub(crate) fn print(outcome: Outcome, is_json: bool, stream: Stream) -> ExitCode
     // A reader such as `head` may close the pipe early.
     let is_written = written.err().is_none_or(|error| error.kind() == io::ErrorKind::BrokenPipe);
     if is_good && is_written { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Prints the help or a mistake in the arguments, and returns the exit code.
+pub(crate) fn print_usage(error: &clap::Error) -> ExitCode {
+    let text = error.to_string();
+    let hidden = secrets::hide(&text);
+    // Only clap prints in color. A closed stream leaves no way to report a failure.
+    _ = if hidden == text { error.print() } else { write!(io::stderr(), "{hidden}") };
+    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(u8::MAX))
 }
 
 /// Returns a spinner with a message, which is visible only on a terminal.

@@ -120,6 +120,35 @@ async fn concurrent_backups_stay_apart_and_a_copied_old_one_is_not_restored_unas
     site.fail(&format!("verify {url} AWS_CA_BUNDLE=n1.toml"), "certificates in PEM").await;
 }
 
+#[tokio::test]
+async fn no_message_has_the_secret_of_a_mistyped_or_misplaced_url() {
+    let site = Site::new();
+    let query = "?secret_access_key=opensesame";
+    let mut cases = Vec::new();
+    for command in ["verify", "backup", "restore --config n1.toml"] {
+        for start in ["s3:/b", "S3:b", "s3//b", "b/p", "s3+https://b", "s3:/key:opensesame@b"] {
+            cases.push((format!("{command} {start}{query}"), "the URL must be"));
+        }
+    }
+    cases.extend([
+        ("verify b/p&secret_access_key=opensesame".to_owned(), "the URL must be"),
+        ("verify s3:/b".to_owned(), "the URL must be"),
+        ("verify s3://b/p&secret_access_key=opensesame".to_owned(), "after `?`"),
+        (format!("s3://b{query}"), "unrecognized subcommand 's3://b?***'"),
+        (format!("verify a s3://b{query}"), "unexpected argument"),
+        (format!("status --config s3://b{query}"), "s3://b?***"),
+        (format!("status --json --config=s3://b{query}"), "s3://b?***"),
+        ("status --config s3://key:opensesame@b".to_owned(), "s3://***@b"),
+    ]);
+
+    for (arguments, expected) in cases {
+        let ran = site.run(&arguments).await;
+        let text = ran.text() + &ran.errors;
+        assert!(ran.code != Some(0) && text.contains(expected), "{arguments}: {text}");
+        assert!(!text.contains("opensesame"), "{arguments}: {text}");
+    }
+}
+
 async fn grow(site: &Site, first: Node<Words>) -> [Node<Words>; 3] {
     let nodes = [first, site.start(2).await, site.start(3).await];
     for id in [2, 3] {

@@ -99,7 +99,7 @@ impl Site {
         command.env_remove("AWS_ENDPOINT").env_remove("AWS_ENDPOINT_URL_S3");
 
         for word in arguments.split(' ') {
-            match word.split_once('=').filter(|(name, _)| !name.contains('?')) {
+            match word.split_once('=').filter(|(name, _)| !name.contains(['?', '&', '-'])) {
                 Some((name, value)) => command.env(name, value),
                 None => command.arg(word),
             };

@@ -44,6 +44,11 @@ impl Location {
         let prefix = Path::from_url_path(url.path()).map_err(|_| {
             Error::invalid("the prefix must be UTF-8, without `//` and control characters")
         })?;
+        // Messages and the names of objects have the prefix.
+        let lowercase = prefix.as_ref().to_ascii_lowercase();
+        if ["secret_access_key=", "session_token="].iter().any(|it| lowercase.contains(it)) {
+            return Err(Error::invalid("the prefix has a secret: write the options after `?`"));
+        }
 
         let store: Box<dyn ObjectStore> = match (url.scheme(), url.host_str()) {
             ("memory", _) => Box::new(InMemory::new()),
