@@ -6,11 +6,10 @@
 //! | `PEERS` | for several nodes, the address of each one for its peers |
 //! | `_host/` | in the directory of each node, the files of its host |
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{self, Path};
+use std::path::Path;
 
 use quorate::NodeId;
 use quorate_wal::DirectoryLock;
@@ -86,7 +85,7 @@ pub fn read_or_create(
 ) -> Result<String, Failure> {
     let path = directory.join(name);
     let create = || {
-        create_private_directory(directory)?;
+        DataDir::create(directory)?;
         let text = content()?;
 
         // `DataDir::replace` would let two processes that start together lock different files.
@@ -103,19 +102,6 @@ pub fn read_or_create(
     };
     let text = text.map_err(|error| format!("cannot use {}: {error}", directory.display()))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
-}
-
-/// Creates `directory` and its missing parents durably. Logs may have secrets, such as the
-/// passwords of sessions.
-fn create_private_directory(directory: &Path) -> io::Result<()> {
-    let directory = path::absolute(directory)?;
-    let missing = directory.ancestors().take_while(|it| !it.is_dir()).count();
-    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-
-    for parent in directory.ancestors().skip(1).take(missing) {
-        File::open(parent)?.sync_all()?;
-    }
-    Ok(())
 }
 
 /// Returns the owner of the host in `directory`, in the words of `SYSTEM`.

@@ -10,7 +10,6 @@ mod state;
 mod watch;
 mod wiring;
 
-use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,6 +18,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_replication::primary::Index;
 use quorate_systems::{Failure, claim, report};
+use quorate_wal::Directory;
 use rustix::process::{Resource, getrlimit};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -82,8 +82,7 @@ impl Console {
         let lock = claim(&data, "the shop")?;
         data::check(&data)?;
         let logs = data.join(LOGS);
-        fs::create_dir_all(&logs)
-            .map_err(|error| format!("cannot use {}: {error}", logs.display()))?;
+        Directory::new(&logs).map_err(|error| format!("cannot use {}: {error}", logs.display()))?;
 
         if let Some(files) = getrlimit(Resource::Nofile).current.filter(|files| *files < FILES_MIN)
         {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use quorate_core::NodeId;
+use quorate_replication::quorate_wal::Directory;
 use quorate_systems::Failure;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -147,7 +148,7 @@ impl Node {
         }
 
         let retired = self.data.join(RETIRED);
-        fs::create_dir_all(&retired)?;
+        Directory::new(&retired)?;
         for name in stores.keys() {
             fs::rename(self.data.join(name), retired.join(name))?;
         }

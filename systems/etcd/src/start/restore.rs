@@ -13,6 +13,7 @@ use futures::future::join_all;
 use quorate::{Config, Node, NodeId};
 use quorate_coordination::{Failed, Store};
 use quorate_systems::{Failure, Site, System, cannot_restore, check_backup, check_recovery, say};
+use quorate_wal::data_dir::DataDir;
 use tracing::warn;
 
 use crate::Arguments;
@@ -81,7 +82,7 @@ pub(super) async fn recover(config: &Config) -> Result<(), Failure> {
     check_recovery::<Store>(&as_member, "member").await?;
 
     let mark = config.data.join(MARK);
-    File::create(&mark)?;
+    DataDir::create(&config.data)?.replace(MARK, b"")?;
     quorate::recover_alone(config).inspect_err(|_| _ = fs::remove_file(&mark))?;
     say("recovered: start this member as usual, and the others with --join and empty directories");
     Ok(())
@@ -127,8 +128,7 @@ fn open_snapshot(file: &Path) -> Result<impl Read + use<>, Failure> {
 
 fn restore_snapshot(config: &Config, file: &Path) -> Result<(), Failure> {
     let backup = open_snapshot(file)?;
-    fs::create_dir_all(&config.data)?;
-    File::create(config.data.join(MARK))?;
+    DataDir::create(&config.data)?.replace(MARK, b"")?;
     quorate_coordination::restore_with_leases(config, backup)?;
     Ok(())
 }

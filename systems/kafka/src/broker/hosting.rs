@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_replication::quorate_wal::Directory;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -116,7 +117,7 @@ async fn remove_directory(broker: &Broker, id: LogId) {
         // A replica that returns must not find half of its files. But a full disk may refuse the
         // renaming, and needs the deletion most.
         let renamed = trash.join(id.0.to_string());
-        match fs::create_dir_all(&trash).and_then(|()| fs::rename(&directory, &renamed)) {
+        match Directory::new(&trash).and_then(|_| fs::rename(&directory, &renamed)) {
             Ok(()) => {
                 // Else a power failure could undo the renaming, but not the deletions.
                 _ = File::open(directory.parent().unwrap_or(&trash)).and_then(|it| it.sync_all());

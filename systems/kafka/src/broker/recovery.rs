@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate::{Config, Node, NodeId, StartError};
+use quorate_replication::quorate_wal::Directory;
 use quorate_systems::{Failure, check_recovery, say};
 
 use super::hosting::stored_logs;
@@ -34,7 +35,7 @@ pub(crate) async fn recover(config: Config) -> Result<(), Failure> {
             Some(identity) => logs_directory(&data, identity.0),
             None => only_logs_directory(&data)?,
         };
-        fs::create_dir_all(&logs)?;
+        Directory::new(&logs)?;
         rename(&data, &logs, &staged)?;
         former = Some(logs);
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Seek as _, SeekFrom};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -56,7 +57,7 @@ impl Children {
         self.kill(name);
         let spawn = || -> Result<Process, Failure> {
             let path = self.log_of(name);
-            let log = OpenOptions::new().create(true).append(true).open(&path);
+            let log = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
             let log = log.map_err(|error| format!("{}: {error}", path.display()))?;
             let line = serde_json::to_string(settings)?;
             let mut command = Command::new(&self.program);
