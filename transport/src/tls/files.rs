@@ -86,7 +86,7 @@ pub struct TlsConfig {
     /// warning too.
     ///
     /// A running process refuses a file that has an older list than the one in use, or that lacks
-    /// a list with revocations. A restart accepts such a file.
+    /// a list with revocations while its authority is still trusted. A restart accepts such a file.
     pub revocations: Option<PathBuf>,
 }
 

@@ -12,7 +12,7 @@
 use encoding_rs::UTF_8;
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
-use x509_parser::asn1_rs::{Any, FromDer as _};
+use x509_parser::asn1_rs::{FromDer as _, Sequence};
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
 /// Why a file cannot be used. Lines count from 1.
@@ -184,8 +184,9 @@ fn der_items(mut file: &[u8]) -> Option<Vec<Item>> {
         } else if let Ok((rest, _)) = parse_x509_crl(file) {
             (Kind::RevocationList, rest)
         } else {
-            let (rest, _) = Any::from_der(file).ok()?;
-            PrivateKeyDer::try_from(file).ok()?;
+            // Each kind of key begins with the version 0 or 1. PKCS #12 begins with 3.
+            let (rest, sequence) = Sequence::from_der(file).ok()?;
+            let Ok((_, 0 | 1)) = u8::from_der(&sequence.content) else { return None };
             (Kind::Key, rest)
         };
         items.push(Item { kind, der: file[..file.len() - rest.len()].to_vec() });

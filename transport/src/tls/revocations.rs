@@ -27,6 +27,8 @@ use list::{List, has_signed};
 #[derive(Default)]
 pub(super) struct Revocations {
     lists: Vec<List>,
+    /// The public keys of the trusted authorities, and of the chain of this process.
+    known_keys: Vec<Vec<u8>>,
     /// The trusted authorities that are revoked themselves. A peer need not show their
     /// certificates, so its chain alone would pass.
     revoked_authorities: Vec<CertificateDer<'static>>,
@@ -82,23 +84,29 @@ impl Revocations {
             lists.iter().any(|list| list.revokes(&authority, &[]))
         };
         let revoked_authorities = authorities.iter().filter(is_revoked).cloned().collect();
-        Ok(Self { lists, revoked_authorities })
+        let known_keys = known.iter().map(|it| it.public_key().raw.to_vec()).collect();
+        Ok(Self { lists, known_keys, revoked_authorities })
     }
 
     /// Checks that these lists may replace `former`, and takes over the signers that peers have
     /// shown. An outdated or half-written file would admit revoked peers again.
     pub(super) fn succeed(&self, former: &Self) -> Result<(), RevocationsError> {
+        // The list of an authority that the operator has removed may go with it.
+        let is_removed = |key| former.knows(key) && !self.knows(key);
+        let former: Vec<_> =
+            former.newest().filter(|old| !old.signer().is_some_and(is_removed)).collect();
         for list in &self.lists {
-            for old in &former.lists {
+            for old in &former {
                 list.inherit_signer(old);
             }
         }
 
-        for old in former.newest() {
-            if self.newest().any(|list| list.is_older_than(old)) {
+        let newest: Vec<_> = self.newest().collect();
+        for old in former {
+            if newest.iter().any(|list| list.is_older_than(old)) {
                 return Err(RevocationsError::Older { issuer: old.issuer.clone() });
             }
-            if old.is_in_effect() && !self.lists.iter().any(|list| list.has_series_of(old)) {
+            if old.is_in_effect() && !newest.iter().any(|list| list.has_series_of(old)) {
                 return Err(RevocationsError::Dropped { issuer: old.issuer.clone() });
             }
         }
@@ -138,6 +146,10 @@ impl Revocations {
             }
         }
         warnings
+    }
+
+    fn knows(&self, key: &[u8]) -> bool {
+        self.known_keys.iter().any(|known| known == key)
     }
 
     fn has(&self, certificate: &X509Certificate<'_>, chain: &[X509Certificate<'_>]) -> bool {

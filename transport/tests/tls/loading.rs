@@ -176,7 +176,8 @@ fn a_wrong_text_is_named_with_its_argument() {
         (Authority::new().0.der()[..200].to_vec(), "convert each part to PEM"),
         (base64(chain.as_bytes()).into(), "base64 once more"),
     ];
-    let for_keys: [(Vec<u8>, &str); 8] = [
+    let for_keys: [(Vec<u8>, &str); 9] = [
+        (sequence(&[&[2, 1, 3], &sequence(&[])[..]].concat()), "PKCS #12"),
         ("".into(), "the text is empty"),
         (chain.clone().into(), "has a certificate instead"),
         (other_key.public_key_pem().into(), "has a public key instead"),

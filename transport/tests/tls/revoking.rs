@@ -287,6 +287,26 @@ fn an_older_or_missing_list_does_not_replace_the_one_in_use() {
 }
 
 #[test]
+fn a_list_may_go_with_its_authority_or_after_it() {
+    let files = Files::new();
+    let old = Authority::new();
+    let kept = pem(&files.authority, 99);
+    let both = format!("{kept}{}", pem(&old, 2));
+    let server = files.issue(ONE, 1);
+    for goes_later in [false, true] {
+        fs::write(&server.config.authorities, files.authority.0.pem() + &old.0.pem()).unwrap();
+        assert_eq!(publish(&server, &both), "");
+        assert!(publish(&server, &kept).contains("lacks the list"));
+
+        fs::write(&server.config.authorities, files.authority.0.pem()).unwrap();
+        if goes_later {
+            assert!(publish(&server, &both).contains("has not applied yet"));
+        }
+        assert_eq!(publish(&server, &kept), "");
+    }
+}
+
+#[test]
 fn lists_of_different_distribution_points_have_their_own_numbers() {
     let files = Files::new();
     let shard = |uri: &str, number: u64| {

@@ -106,8 +106,12 @@ impl List {
         // The noted signer alone is not enough. A peer can compute a second key that verifies a
         // given ECDSA signature, and show it first.
         let mut keys = self.signers_among(chain);
-        keys.extend(self.signer.get().map(Vec::as_slice));
+        keys.extend(self.signer());
         keys.iter().any(|key| has_signed(key, certificate))
+    }
+
+    pub(super) fn signer(&self) -> Option<&[u8]> {
+        self.signer.get().map(Vec::as_slice)
     }
 
     pub(super) fn has_signer(&self) -> bool {
