@@ -62,8 +62,8 @@ async fn operators_see_a_custom_part_and_cannot_bypass_it() {
     assert_eq!(*logs.0.lock(), [MemberChange::Remove { node: NodeId(2), is_forced: false }]);
 
     // The other parts would change without this one.
-    let node = issue(&site.directory(3), &authority, &["n1", "node"]);
-    let security = Security::load(&node, &[]).unwrap();
+    let admin = issue(&site.directory(3), &authority, &["admin"]);
+    let security = Security::load(&admin, &[]).unwrap();
     let tool = AdminClient::connect(&[site.address(1)], &security, None, TIMEOUT).await.unwrap();
     let removal = MemberChange::Remove { node: NodeId(2), is_forced: false };
     let refusal = tool.change(removal, Selection::of(&["logs"])).await.unwrap_err();

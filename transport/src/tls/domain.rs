@@ -46,6 +46,6 @@ pub(crate) fn check_name(names: &[String], required: &str) -> Result<(), String>
     ))
 }
 
-/// Stands for the names of all nodes. Only `TlsConfig::identities` grants it, because the names that are read
-/// from a certificate never contain a wildcard.
+/// Stands for the names of all nodes. Only `TlsConfig::identities` grants it, because the names
+/// that are read from a certificate never contain a wildcard.
 pub(super) const ANY_NAME: &str = "*";

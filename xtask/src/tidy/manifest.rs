@@ -164,8 +164,11 @@ const ARROWS: &[(&str, &[&str])] = &[
         "quorate-replication",
         &["quorate-core", "quorate-clocks", "quorate-consensus", "quorate-host", "quorate-wal"],
     ),
-    ("quorate-cli", &["quorate", "quorate-host", "quorate-object-store", "quorate-shards"]),
-    ("quorate-object-store", &["quorate-core", "quorate-clocks"]),
+    (
+        "quorate-cli",
+        &["quorate", "quorate-host", "quorate-object-store", "quorate-shards", "quorate-transport"],
+    ),
+    ("quorate-object-store", &["quorate-core", "quorate-clocks", "quorate-transport"]),
     ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-host"]),
     ("quorate-codec", &[]),
     ("quorate-membership", &["quorate-core", "quorate-host"]),
