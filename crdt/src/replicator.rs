@@ -86,9 +86,6 @@ use crate::{Delta, ReplicaId};
 /// a failed author or a broken link, and through the hub of a star. The picture
 /// `crdt/pictures/a_partition.svg` in the repository shows the messages around a partition.
 ///
-/// Nodes of release 0.1.0 interoperate with newer ones, but do not compare fingerprints, and report
-/// each change to all peers.
-///
 /// Source: Almeida, Shoker and Baquero, "Delta State Replicated Data Types" (2018), which describes
 /// the intervals of changes that are sent to each peer.
 ///

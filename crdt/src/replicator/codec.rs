@@ -3,18 +3,18 @@
 #[cfg(test)]
 mod tests;
 
+use std::num::NonZeroU32;
+
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire, varint};
 
-use super::message::{
-    Ask, Body, Generation, Generations, Have, Message, Part, Report, Sample, Spread, Stamp,
-};
+use super::message::{Ask, Body, Generation, Have, Message, Part, Report, Sample, Spread, Stamp};
 use crate::ReplicaId;
 use crate::delta::take_context;
 
 impl Wire for Message {
     fn encode(&self, out: &mut BytesMut) {
-        out.put_u8(if self.generations.is_some() { 2 } else { 1 });
+        out.put_u8(VERSION);
         out.put_u8(match self.body {
             Body::Ask(_) => ASK,
             Body::Have(_) => HAVE,
@@ -22,33 +22,28 @@ impl Wire for Message {
             Body::Next { .. } => NEXT,
             Body::Spread(_) => SPREAD,
         });
-        if let Some(generations) = self.generations {
-            out.put_u32_le(generations.sender.random_half());
-            out.put_u32_le(generations.receiver.random_half());
-            put_body(&self.body, out);
-        } else {
-            put_body_of_version_1(&self.body, out);
-        }
+        out.put_u32_le(self.sender.number());
+        out.put_u32_le(self.receiver.map_or(0, Generation::number));
+        put_body(&self.body, out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        match input.try_get_u8()? {
-            1 => {
-                let kind = input.try_get_u8()?;
-                Ok(Self { generations: None, body: take_body_of_version_1(kind, input)? })
-            }
-            2 => {
-                let kind = input.try_get_u8()?;
-                let sender = Generation::of_version_2(input.try_get_u32_le()?);
-                let receiver = Generation::of_version_2(input.try_get_u32_le()?);
-                Ok(Self {
-                    generations: Some(Generations { sender, receiver }),
-                    body: take_body(kind, input)?,
-                })
-            }
-            found => Err(DecodeError::UnknownKind { field: "version", found }),
+        let version = input.try_get_u8()?;
+        if version != VERSION {
+            return Err(DecodeError::UnknownKind { field: "version", found: version });
         }
+
+        let kind = input.try_get_u8()?;
+        let Some(sender) = take_generation(input)? else {
+            return Err(DecodeError::OutOfRange { field: "generation", found: 0 });
+        };
+        let receiver = take_generation(input)?;
+        Ok(Self { sender, receiver, body: take_body(kind, input)? })
     }
+}
+
+fn take_generation(input: &mut Bytes) -> Result<Option<Generation>, DecodeError> {
+    Ok(NonZeroU32::new(input.try_get_u32_le()?).map(Generation))
 }
 
 fn put_body(body: &Body, out: &mut BytesMut) {
@@ -74,9 +69,7 @@ fn put_body(body: &Body, out: &mut BytesMut) {
             }
         }
         Body::Changes { report, part } => {
-            if let Some(report) = report {
-                put_report(report, out);
-            }
+            put_report(report, out);
             out.put_u64_le(part.transfer);
             varint::put(part.number, out);
             put_flags([part.is_last, part.is_for_repair], out);
@@ -119,14 +112,17 @@ fn take_body(kind: u8, input: &mut Bytes) -> Result<Body, DecodeError> {
             Body::Have(Have { report, question, live, deferred, has_diverged, sample })
         }
         CHANGES => {
-            let report = Some(take_report(input)?);
+            let report = take_report(input)?;
             let transfer = input.try_get_u64_le()?;
             let number = varint::take("part", input)?;
             let [is_last, is_for_repair] = take_flags(input)?;
             let bytes = Bytes::decode(input)?;
             Body::Changes { report, part: Part { transfer, number, is_last, is_for_repair, bytes } }
         }
-        NEXT => take_next(input)?,
+        NEXT => {
+            let transfer = input.try_get_u64_le()?;
+            Body::Next { transfer, part: varint::take("part", input)? }
+        }
         SPREAD => {
             let dots = take_context(input)?;
             let mut except = Vec::new();
@@ -139,76 +135,10 @@ fn take_body(kind: u8, input: &mut Bytes) -> Result<Body, DecodeError> {
     })
 }
 
-fn put_body_of_version_1(body: &Body, out: &mut BytesMut) {
-    match body {
-        Body::Ask(Ask { report, question, wants_live, .. }) => {
-            out.put_u64_le(report.replica.0);
-            out.put_u64_le(*question);
-            report.dots.encode(out);
-            put_flags([*wants_live], out);
-        }
-        Body::Have(Have { report, question, live, .. }) => {
-            out.put_u64_le(report.replica.0);
-            out.put_u64_le(*question);
-            report.dots.encode(out);
-            put_flags([live.is_some()], out);
-            if let Some(live) = live {
-                live.encode(out);
-            }
-        }
-        // Without a report and a repair, both versions have the same bytes.
-        Body::Changes { .. } | Body::Next { .. } => put_body(body, out),
-        Body::Spread(_) => unreachable!("a peer of version 1 gets no `Spread`"),
-    }
-}
-
-fn take_body_of_version_1(kind: u8, input: &mut Bytes) -> Result<Body, DecodeError> {
-    Ok(match kind {
-        // Both have the same layout, up to the live dots of a `Have`.
-        ASK | HAVE => {
-            let replica = ReplicaId(input.try_get_u64_le()?);
-            let question = input.try_get_u64_le()?;
-            let report =
-                Report { replica, dots: take_context(input)?, is_whole: true, stamp: None };
-            let with_live = take_flag(input)?;
-            if kind == ASK {
-                Body::Ask(Ask { report, question, wants_whole: true, wants_live: with_live })
-            } else {
-                let live = if with_live { Some(take_context(input)?) } else { None };
-                Body::Have(Have {
-                    report,
-                    question,
-                    live,
-                    deferred: None,
-                    has_diverged: false,
-                    sample: None,
-                })
-            }
-        }
-        CHANGES => {
-            let part = Part {
-                transfer: input.try_get_u64_le()?,
-                number: varint::take("part", input)?,
-                is_last: take_flag(input)?,
-                is_for_repair: false,
-                bytes: Bytes::decode(input)?,
-            };
-            Body::Changes { report: None, part }
-        }
-        NEXT => take_next(input)?,
-        found => return Err(DecodeError::UnknownKind { field: "kind", found }),
-    })
-}
-
-fn take_next(input: &mut Bytes) -> Result<Body, DecodeError> {
-    Ok(Body::Next { transfer: input.try_get_u64_le()?, part: varint::take("part", input)? })
-}
-
 fn put_report(report: &Report, out: &mut BytesMut) {
-    let stamp = report.stamp.expect("a report for version 2 has a stamp");
     out.put_u64_le(report.replica.0);
-    varint::put(stamp.number, out);
-    out.put_u64_le(stamp.fingerprint);
+    varint::put(report.stamp.number, out);
+    out.put_u64_le(report.stamp.fingerprint);
     put_flags([report.is_whole], out);
     report.dots.encode(out);
 }
@@ -216,7 +146,7 @@ fn put_report(report: &Report, out: &mut BytesMut) {
 fn take_report(input: &mut Bytes) -> Result<Report, DecodeError> {
     let replica = ReplicaId(input.try_get_u64_le()?);
     let number = varint::take("report", input)?;
-    let stamp = Some(Stamp { number, fingerprint: input.try_get_u64_le()? });
+    let stamp = Stamp { number, fingerprint: input.try_get_u64_le()? };
     let is_whole = take_flag(input)?;
     Ok(Report { replica, dots: take_context(input)?, is_whole, stamp })
 }
@@ -243,6 +173,8 @@ pub(super) fn take_flag(input: &mut Bytes) -> Result<bool, DecodeError> {
     let [flag] = take_flags(input)?;
     Ok(flag)
 }
+
+const VERSION: u8 = 3;
 
 const ASK: u8 = 1;
 const HAVE: u8 = 2;

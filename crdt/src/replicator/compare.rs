@@ -78,7 +78,6 @@ where
             return;
         }
 
-        let Some(stamp) = view.stamp else { return };
         if !view.lacks.is_empty() || !view.extra.is_empty() {
             // The nodes have seen different dots, so only a sample can be compared.
             if peer.comparison.sample_at.is_none() {
@@ -89,7 +88,7 @@ where
         }
 
         peer.comparison.sample_at = None;
-        if self.fingerprint == stamp.fingerprint {
+        if self.fingerprint == view.stamp.fingerprint {
             self.note_equality(node);
         } else {
             self.note_divergence(node);
@@ -103,7 +102,7 @@ where
     pub(super) fn sample_for(&mut self, node: NodeId) -> Option<Sample> {
         let peer = self.peers.get_mut(&node)?;
         let is_due = peer.comparison.sample_at.is_some_and(|at| at <= self.now);
-        if !is_due || !peer.reads_version_2() {
+        if !is_due {
             return None;
         }
 

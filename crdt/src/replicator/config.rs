@@ -133,8 +133,6 @@ pub enum Event {
 pub struct Stats {
     /// Messages of nodes that are no peers.
     pub strangers: u64,
-    /// Changes that build on others which this node lacks. Their sender gets a correction.
-    pub incomplete: u64,
     /// Changes that are invalid, too large, or of another type of value.
     pub invalid: u64,
     /// Messages that were dropped because too many outputs were waiting.

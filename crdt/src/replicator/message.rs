@@ -1,6 +1,7 @@
 //! The messages of a replicator. `codec.rs` encodes them.
 
 use std::fmt;
+use std::num::NonZeroU32;
 
 use bytes::Bytes;
 use quorate_core::{NodeId, SplitMix64};
@@ -14,13 +15,7 @@ use crate::dots::Context;
 /// # Format
 ///
 /// ```text
-/// version 1   u8 1 | u8 kind | body
-///   1 Ask       u64 replica | u64 generation | seen | u8 whether `live` is wanted
-///   2 Have      u64 replica | u64 generation of the Ask, or 0 | seen | u8 0, or u8 1 and live
-///   3 Changes   u64 transfer | varint part | u8 whether it is the last | `Bytes` of a delta
-///   4 Next      u64 transfer | varint part
-///
-/// version 2   u8 2 | u8 kind | u32 sender's generation | u32 receiver's generation | body
+/// message     u8 version 3 | u8 kind | u32 sender's generation | u32 receiver's generation | body
 ///   1 Ask       report | varint question | flags: wants whole, wants live
 ///   2 Have      report | varint question | flags: live, deferred, diverged, sample
 ///               | live, if set | u64 deferred transfer, if set
@@ -32,35 +27,27 @@ use crate::dots::Context;
 /// flags       u8, from the lowest bit
 /// ```
 ///
-/// A node sends version 1 until the generation of the peer shows that it reads version 2.
+/// The generation of the receiver is 0 until the sender has heard from it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message {
-    /// `None` in version 1.
-    pub(super) generations: Option<Generations>,
+    pub(super) sender: Generation,
+    /// The only generation that may handle the message. `None` in the questions to a peer that has
+    /// sent nothing yet.
+    pub(super) receiver: Option<Generation>,
     pub(super) body: Body,
 }
 
-/// The generations of the two nodes. A message of version 2 is valid only between these.
+/// Identifies one start of a node. The number is random, so generations have no order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) struct Generations {
-    pub(super) sender: Generation,
-    pub(super) receiver: Generation,
-}
-
-/// Identifies one start of a node.
-///
-/// The number is random, so generations have no order. A node that reads version 2 sets the upper
-/// half to `VERSION_2_MARK`. A node of version 1 draws all bits, and accepts any number.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) struct Generation(pub(super) u64);
+pub(super) struct Generation(pub(super) NonZeroU32);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Body {
     Ask(Ask),
     Have(Have),
-    /// A part of all that the sender has and the receiver lacks. Version 1 has no report.
+    /// A part of all that the sender has and the receiver lacks.
     Changes {
-        report: Option<Report>,
+        report: Report,
         part: Part,
     },
     /// The receiver has this part, and waits for the next one. With [`BEGIN_AGAIN`], it lacks the
@@ -76,9 +63,9 @@ pub(super) enum Body {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Ask {
     pub(super) report: Report,
-    /// Counts the questions to this peer. In version 1, it is the generation of the sender.
+    /// Counts the questions to this peer.
     pub(super) question: u64,
-    /// Whether the answer must name all seen dots. Always set in version 1.
+    /// Whether the answer must name all seen dots.
     pub(super) wants_whole: bool,
     /// Whether the answer must name the dots of all entries.
     pub(super) wants_live: bool,
@@ -117,11 +104,10 @@ pub(super) struct Report {
     /// All seen dots if `is_whole`, and otherwise those since the previous report.
     pub(super) dots: Context,
     pub(super) is_whole: bool,
-    /// `None` in version 1.
-    pub(super) stamp: Option<Stamp>,
+    pub(super) stamp: Stamp,
 }
 
-/// The fields that version 2 adds to a report.
+/// The position of a report among those of its sender, and the content that it describes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Stamp {
     /// Counts the reports to this peer, so that it notices a lost one.
@@ -157,21 +143,14 @@ pub(super) struct Spread {
 
 impl Generation {
     /// Draws the generation of this node.
+    #[expect(clippy::cast_possible_truncation, reason = "any 32 bits are random")]
     pub(super) fn draw(random: &mut SplitMix64) -> Self {
-        Self::of_version_2(Self(random.next_u64()).random_half())
+        Self(NonZeroU32::new(random.next_u64() as u32).unwrap_or(NonZeroU32::MIN))
     }
 
-    pub(super) fn of_version_2(random: u32) -> Self {
-        Self(VERSION_2_MARK << 32 | u64::from(random))
-    }
-
-    pub(super) const fn reads_version_2(self) -> bool {
-        self.0 >> 32 == VERSION_2_MARK
-    }
-
-    #[expect(clippy::cast_possible_truncation, reason = "the upper half is the mark")]
-    pub(super) const fn random_half(self) -> u32 {
-        self.0 as u32
+    /// Returns the number, which is never 0.
+    pub(super) const fn number(self) -> u32 {
+        self.0.get()
     }
 }
 
@@ -255,6 +234,3 @@ pub(super) const NO_QUESTION: u64 = 0;
 
 /// The part in a `Next` of a node that lacks the first parts.
 pub(super) const BEGIN_AGAIN: u64 = u64::MAX;
-
-/// An arbitrary number. A node of version 1 draws it with a chance of one in four billion.
-const VERSION_2_MARK: u64 = 0xc2d7_0002;

@@ -95,6 +95,9 @@ impl Peer {
     pub(super) fn restart(&mut self, now: Instant, config: &Config) {
         *self = Self {
             replica: self.replica,
+            // A delayed first question reaches any generation. If the number of its report were
+            // used again, the peer would apply the following report to the wrong view.
+            reports_sent: self.reports_sent,
             last_asked: self.last_asked,
             last_answered: self.last_asked,
             comparison: self.comparison.after_restart(),
@@ -131,10 +134,6 @@ impl Peer {
             self.probe.at = None;
             self.probe.timeout = config.ack_timeout;
         }
-    }
-
-    pub(super) fn reads_version_2(&self) -> bool {
-        self.generation.is_some_and(Generation::reads_version_2)
     }
 
     /// Returns whether the peer is known to have all of `dots`, which this node has.

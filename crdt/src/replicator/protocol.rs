@@ -48,9 +48,7 @@ where
             // The peer sends a part of a delta. Its report may reveal a second process with the id
             // of this node, and then the part is not merged.
             Some(Body::Changes { report, part }) => {
-                if let Some(report) = report {
-                    self.handle_report(from, &report);
-                }
+                self.handle_report(from, &report);
                 if !self.identity.is_lost() {
                     self.handle_part(from, &part);
                 }

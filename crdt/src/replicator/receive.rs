@@ -114,8 +114,8 @@ where
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.receiving = None;
         peer.deferred = None;
-        let is_redundant = peer.reads_version_2()
-            && self.running_transfers().any(|other| dots::intersects(&brings, &other.brings));
+        let is_redundant =
+            self.running_transfers().any(|other| dots::intersects(&brings, &other.brings));
         let Some(peer) = self.peers.get_mut(&from) else { return };
         if is_redundant {
             peer.deferred = Some(first.transfer);
@@ -176,13 +176,6 @@ where
     /// Merges a complete delta, or keeps it until the changes that it builds on have arrived.
     fn handle_changes(&mut self, from: NodeId, transfer: u64, delta: Delta<T>) {
         if !self.check_changes(&delta.dots) {
-            return;
-        }
-        let reads_version_2 = self.peers.get(&from).is_some_and(|peer| peer.reads_version_2());
-        if !reads_version_2 && !dots::is_subset(&delta.base, self.value.store().seen()) {
-            // In version 1, the base is the sender's view of this node. A report corrects it.
-            self.stats.incomplete += 1;
-            self.send_report(from);
             return;
         }
 

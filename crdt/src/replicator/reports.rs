@@ -3,11 +3,11 @@
 //! A *report* lists the dots (write ids) that its sender has seen. It is either *whole*, or adds to
 //! the previous one. A *question* (`Ask`) requests a report, and the answer (`Have`) echoes its
 //! number. The reports of a peer form its *view*, which is discarded when the peer restarts and so
-//! begins a new *generation*. Version 1 of the protocol has only whole reports and no numbers.
+//! begins a new *generation*.
 
 use quorate_core::{NodeId, Wire};
 
-use super::message::{Ask, Body, Generation, Generations, Have, NO_QUESTION, Report, Stamp};
+use super::message::{Ask, Body, Generation, Have, NO_QUESTION, Report, Stamp};
 use super::view::View;
 use super::{Event, Message, Replicator};
 use crate::dots::Context;
@@ -66,26 +66,16 @@ where
     }
 
     fn send_question(&mut self, node: NodeId, wants_live: bool) -> u64 {
-        let report = self.report_for(node);
+        let Some(report) = self.report_for(node) else { return NO_QUESTION };
         let Some(peer) = self.peers.get_mut(&node) else { return NO_QUESTION };
-        if peer.generation.is_some() {
-            peer.last_asked += 1;
-        } else {
-            // Until the version of the peer is known, questions carry no number of their own.
-            peer.last_asked = peer.last_asked.max(FIRST_QUESTION);
-        }
+        peer.last_asked += 1;
         peer.probe.expect_reply(self.now, self.log.last_record);
         let number = peer.last_asked;
         if wants_live {
             peer.live_question = Some(number);
         }
 
-        let ask = if peer.reads_version_2() {
-            Ask { report, question: number, wants_whole: !peer.is_current, wants_live }
-        } else {
-            // Version 1 has the generation of the sender in place of the number.
-            Ask { report, question: self.generation.0, wants_whole: true, wants_live }
-        };
+        let ask = Ask { report, question: number, wants_whole: !peer.is_current, wants_live };
         self.send(node, Body::Ask(ask));
         number
     }
@@ -93,14 +83,13 @@ where
     /// Sends a report in answer to `question`.
     fn answer(&mut self, node: NodeId, question: u64, wants_live: bool) {
         let live = if wants_live { Some(self.live_for_report()) } else { None };
-        let report = self.report_for(node);
+        let Some(report) = self.report_for(node) else { return };
         let deferred = self.deferred_transfer(node);
         let sample = self.sample_for(node);
 
         let Some(peer) = self.peers.get_mut(&node) else { return };
         peer.report_at = None;
-        let is_unreported = peer.comparison.take_unreported_divergence();
-        let has_diverged = is_unreported && peer.reads_version_2();
+        let has_diverged = peer.comparison.take_unreported_divergence();
         self.send(
             node,
             Body::Have(Have { report, question, live, deferred, has_diverged, sample }),
@@ -119,74 +108,50 @@ where
         live
     }
 
-    /// Returns the next report for a peer. The caller must send it.
-    pub(super) fn report_for(&mut self, node: NodeId) -> Report {
-        let mut unreported = None;
-        let mut stamp = None;
-        // Only version 2 has incremental reports.
-        if let Some(peer) = self.peers.get_mut(&node)
-            && peer.reads_version_2()
-        {
-            unreported = peer.unreported.replace(Context::default());
-            peer.reports_sent += 1;
-            stamp = Some(Stamp { number: peer.reports_sent, fingerprint: self.fingerprint });
+    /// Returns the next report for a peer, or `None` if `node` is no peer. The caller must send it.
+    pub(super) fn report_for(&mut self, node: NodeId) -> Option<Report> {
+        let peer = self.peers.get_mut(&node)?;
+        peer.reports_sent += 1;
+        let stamp = Stamp { number: peer.reports_sent, fingerprint: self.fingerprint };
+
+        // A peer that has sent nothing yet may be down, so no report can build on this one.
+        let unreported = peer.unreported.take();
+        if peer.generation.is_some() {
+            peer.unreported = Some(Context::default());
         }
 
         let store = self.value.store();
         let is_whole = unreported.is_none();
         let dots = unreported.unwrap_or_else(|| store.seen().clone());
-        Report { replica: store.id(), dots, is_whole, stamp }
+        Some(Report { replica: store.id(), dots, is_whole, stamp })
     }
 
-    /// Sends a message in the version that the peer reads, once all changes so far are durable.
+    /// Sends a message once all changes so far are durable.
     pub(super) fn send(&mut self, node: NodeId, body: Body) {
-        let generations = match self.peers.get(&node).and_then(|peer| peer.generation) {
-            Some(receiver) if receiver.reads_version_2() => {
-                Some(Generations { sender: self.generation, receiver })
-            }
-            // The peer reads only version 1, or its version is unknown.
-            Some(_) | None => None,
-        };
-        self.outputs.send_when_durable(node, Message { generations, body });
+        let receiver = self.peers.get(&node).and_then(|peer| peer.generation);
+        let message = Message { sender: self.generation, receiver, body };
+        self.outputs.send_when_durable(node, message);
     }
 
-    /// Notes the generation of the peer that has sent `message`, and returns the body, with
-    /// questions numbered as in version 2. Returns `None` if the message is outdated.
+    /// Notes the generation of the peer that has sent `message`, and returns the body. Returns
+    /// `None` if the message is outdated.
     pub(super) fn admit(&mut self, from: NodeId, message: Message) -> Option<Body> {
-        let Message { generations, mut body } = message;
-        if let Some(generations) = generations {
-            self.note_generation(from, generations.sender);
-        } else if let Body::Ask(ask) = &body {
-            // In version 1, only an `Ask` has the generation of its sender.
-            self.note_generation(from, Generation(ask.question));
-        }
+        self.note_generation(from, message.sender);
         let peer = self.peers.get_mut(&from)?;
         peer.heard_at = self.now;
         peer.is_silent = false;
 
-        if let Some(generations) = generations {
+        let is_for_this_generation = match message.receiver {
+            Some(receiver) => receiver == self.generation,
+            // A question assumes nothing about its receiver, so any generation may answer it.
+            None => matches!(message.body, Body::Ask(_)),
+        };
+        if !is_for_this_generation {
             // The peer has not heard of this generation. Any message tells it, so a report is sent.
-            if generations.receiver != self.generation {
-                peer.schedule_report(self.now + self.config.sync_interval);
-                return None;
-            }
-            return Some(body);
+            peer.schedule_report(self.now + self.config.sync_interval);
+            return None;
         }
-
-        // The message has version 1.
-        match &mut body {
-            // The peer has started, and does not know the version of this node yet.
-            Body::Ask(ask) if peer.reads_version_2() => ask.question = FIRST_QUESTION,
-            // The peer was upgraded, and this report is from before.
-            Body::Have(_) if peer.reads_version_2() => return None,
-            // An answer repeats the generation of this node, and counts for the last question.
-            Body::Have(have) => {
-                let is_answer = have.question == self.generation.0;
-                have.question = if is_answer { peer.last_asked } else { NO_QUESTION };
-            }
-            _ => {}
-        }
-        Some(body)
+        Some(message.body)
     }
 
     pub(super) fn handle_ask(&mut self, from: NodeId, ask: &Ask) {
@@ -288,12 +253,7 @@ where
     /// Notes the generation of a peer. After a restart, the peer may have lost changes.
     fn note_generation(&mut self, from: NodeId, generation: Generation) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        let has_restarted = match peer.generation {
-            Some(known) => known != generation,
-            // An answer of version 1 has no generation, so it may be from a former one.
-            None => peer.view.is_some(),
-        };
-        if has_restarted {
+        if peer.generation.is_some_and(|known| known != generation) {
             peer.restart(self.now, &self.config);
             self.waiting_deltas.remove(&from);
             self.identity.forget_answer(from);
@@ -302,6 +262,3 @@ where
         peer.generation = Some(generation);
     }
 }
-
-/// The number of the questions to a peer whose version is unknown.
-const FIRST_QUESTION: u64 = 1;

@@ -71,9 +71,9 @@ where
         }
 
         // If one change must be relayed, later changes of its author are unlikely to arrive, so the
-        // changes in transit are sent as well. A peer of version 1 cannot wait for them.
+        // changes in transit are sent as well.
         let is_relay = due.ranges().any(|(by, _)| !self.value.store().is_own(*by));
-        let sent = if is_relay || !peer.reads_version_2() { view.pending.clone() } else { due };
+        let sent = if is_relay { view.pending.clone() } else { due };
         let in_transit = view.pending.difference(&sent);
         match self.recent.dots_of(&sent) {
             // The recent changes show which entries the peer must remove.
@@ -176,11 +176,9 @@ where
         let mut dots = store.gone_in(changed);
         dots.union(&lacking);
 
-        // The peer may have restarted and lost changes. In version 2, the generation in the message
-        // guards against that. In version 1, the base must name all that the peer should have.
-        let is_version_2 = self.peers.get(&node).is_some_and(|peer| peer.reads_version_2());
-        let base = if is_version_2 { in_transit } else { store.seen().difference(&lacking) };
-        let delta = Delta { base, dots, entries: store.entries_in(&lacking) };
+        // The peer may have restarted and lost changes. The generation in the message guards
+        // against that, so the base need not name all that the peer should have.
+        let delta = Delta { base: in_transit, dots, entries: store.entries_in(&lacking) };
         self.note_pushed(node, &lacking);
         self.begin_transfer(node, delta, Some(lacking));
     }
@@ -192,7 +190,7 @@ where
         peer.sending = Some(Sending {
             transfer: self.random.next_u64(),
             target,
-            in_transit: if peer.reads_version_2() { delta.base } else { Context::default() },
+            in_transit: delta.base,
             part: 0,
             part_bytes: bytes.len().min(peer.part_bytes),
             rest: bytes.freeze(),
@@ -218,7 +216,7 @@ where
             is_for_repair: sending.is_for_repair(),
             bytes: sending.rest.slice(..sending.part_bytes),
         };
-        let report = if peer.reads_version_2() { Some(self.report_for(node)) } else { None };
+        let Some(report) = self.report_for(node) else { return };
         self.send(node, Body::Changes { report, part });
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use quorate_core::{Instant, NodeId, Wire};
 
 use super::Replicator;
-use super::message::{Body, Spread};
+use super::message::{Body, Generation, Spread};
 use crate::dots::Context;
 use crate::encoding::hash_of;
 use crate::{Crdt, Delta};
@@ -74,13 +74,6 @@ where
 
     /// Plans to check that the `new` dots of another node reach all peers.
     pub(super) fn plan_relay(&mut self, new: &Context) {
-        let report_at = self.now + self.config.sync_interval;
-        // Nodes of version 1 know no `Spread`. They expect a report from each peer.
-        for peer in self.peers.values_mut() {
-            if !peer.reads_version_2() && peer.is_responsive() {
-                peer.schedule_report(report_at);
-            }
-        }
         if self.spreading.relay_at.is_none() {
             self.spreading.relay_at = Some(self.relay_deadline());
             self.spreading.received = new.clone();
@@ -151,8 +144,7 @@ where
     fn send_spread(&mut self, pushed: &Pushed) {
         let mut except = BTreeSet::new();
         for (node, peer) in &self.peers {
-            // The hash of the holders needs the generation of each one.
-            if peer.generation.is_none() || !peer.has(&pushed.dots) {
+            if !peer.has(&pushed.dots) {
                 except.insert(*node);
             }
         }
@@ -162,7 +154,8 @@ where
             holders_hash: self.hash_holders(&except),
         };
         for node in pushed.receivers.difference(&except) {
-            if self.peers.get(node).is_some_and(|peer| peer.reads_version_2()) {
+            // The receiver may have been removed from the members since.
+            if self.peers.contains_key(node) {
                 self.send(*node, Body::Spread(spread.clone()));
             }
         }
@@ -188,10 +181,10 @@ where
 
     /// Returns the hash of this node and its peers other than `except`, with their generations.
     pub(super) fn hash_holders(&self, except: &BTreeSet<NodeId>) -> u64 {
-        let mut hash = hash_of(&[self.config.node.0, self.generation.0]);
+        let mut hash = hash_of(&[self.config.node.0, self.generation.number().into()]);
         for (node, peer) in self.peers.iter().filter(|(node, _)| !except.contains(node)) {
-            let generation = peer.generation.map_or(0, |generation| generation.0);
-            hash = hash.wrapping_add(hash_of(&[node.0, generation]));
+            let generation = peer.generation.map_or(0, Generation::number);
+            hash = hash.wrapping_add(hash_of(&[node.0, generation.into()]));
         }
         hash
     }

@@ -27,25 +27,23 @@ pub(super) struct View {
     /// The dots of that report that this node lacks.
     pub(super) extra: Context,
     /// The stamp of that report.
-    pub(super) stamp: Option<Stamp>,
+    pub(super) stamp: Stamp,
 }
 
 impl View {
     /// Makes a view from a whole report of the dots `theirs`.
-    pub(super) fn new(own: &Context, theirs: &Context, stamp: Option<Stamp>) -> Self {
+    pub(super) fn new(own: &Context, theirs: &Context, stamp: Stamp) -> Self {
         let lacks = own.difference(theirs);
         Self { pending: lacks.clone(), lacks, extra: theirs.difference(own), stamp }
     }
 
     /// Returns whether a report with `stamp` directly follows the last one.
-    pub(super) fn is_followed_by(&self, stamp: Option<Stamp>) -> bool {
-        let Some(last) = self.stamp else { return false };
-        let Some(next) = stamp else { return false };
-        last.number.checked_add(1) == Some(next.number)
+    pub(super) fn is_followed_by(&self, stamp: Stamp) -> bool {
+        self.stamp.number.checked_add(1) == Some(stamp.number)
     }
 
     /// Adds the `new` dots of the next report.
-    pub(super) fn add_reported(&mut self, own: &Context, new: &Context, stamp: Option<Stamp>) {
+    pub(super) fn add_reported(&mut self, own: &Context, new: &Context, stamp: Stamp) {
         self.lacks = self.lacks.difference(new);
         self.pending = self.pending.difference(new);
         self.extra.union(&new.difference(own));

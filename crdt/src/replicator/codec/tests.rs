@@ -11,33 +11,13 @@ use crate::replicator::record::{Record, Stored};
 use crate::{Config, Crdt as _, Digest, OrSet};
 
 #[test]
-fn messages_of_version_1_keep_their_bytes() {
-    let report = Report { replica: ReplicaId(5), dots: dots(1), is_whole: true, stamp: None };
-    let ask = Ask { report: report.clone(), question: 6, wants_whole: true, wants_live: true };
-    let part = Part { is_last: true, ..part() };
-    let cases = [
-        (Body::Ask(ask), "01 5 6 01 1 010002 01"),
-        (Body::Have(have(&report)), "02 5 6 01 1 010002 00"),
-        (
-            Body::Have(Have { live: Some(dots(2)), ..have(&report) }),
-            "02 5 6 01 1 010002 01 01 2 010002",
-        ),
-        (Body::Changes { report: None, part }, "03 9 0a 01 0164"),
-        (Body::Next { transfer: 9, part: 10 }, "04 9 0a"),
-    ];
-    for (body, stored) in cases {
-        check(&Message { generations: None, body }, &format!("01 {stored}"));
-    }
-}
-
-#[test]
-fn messages_of_version_2_keep_their_bytes() {
-    let stamp = Some(Stamp { number: 7, fingerprint: 8 });
+fn messages_keep_their_bytes() {
+    let stamp = Stamp { number: 7, fingerprint: 8 };
     let report = Report { replica: ReplicaId(5), dots: dots(1), is_whole: false, stamp };
     let ask = |wants_whole, wants_live| {
         Body::Ask(Ask { report: report.clone(), question: 6, wants_whole, wants_live })
     };
-    let changes = |part| Body::Changes { report: Some(report.clone()), part };
+    let changes = |part| Body::Changes { report: report.clone(), part };
     let sample = Some(Sample { fresh: dots(2), fingerprint: 11 });
     let spread = Spread { dots: dots(2), except: vec![NodeId(12)], holders_hash: 13 };
     let whole = Report { is_whole: true, ..report.clone() };
@@ -58,14 +38,20 @@ fn messages_of_version_2_keep_their_bytes() {
         (Body::Next { transfer: 9, part: 10 }, "04", "9 0a"),
         (Body::Spread(spread), "05", "01 2 010002 01 c d"),
     ];
-    // The upper half is the mark by which a node of version 2 is recognized.
-    let generations = Some(Generations {
-        sender: Generation(0xc2d7_0002_0000_0003),
-        receiver: Generation(0xc2d7_0002_0000_0004),
-    });
     for (body, kind, stored) in cases {
         let stored = stored.replace("REPORT", "5 07 8 00 01 1 010002");
-        check(&Message { generations, body }, &format!("02 {kind} 03000000 04000000 {stored}"));
+        let message = Message { sender: generation(3), receiver: Some(generation(4)), body };
+        check(&message, &format!("03 {kind} 03000000 04000000 {stored}"));
+        let first = Message { receiver: None, ..message };
+        check(&first, &format!("03 {kind} 03000000 00000000 {stored}"));
+    }
+}
+
+#[test]
+fn messages_of_another_version_are_refused() {
+    for found in [1, 2, 4] {
+        let error = DecodeError::UnknownKind { field: "version", found };
+        assert_eq!(Message::decode(&mut vec![found, ASK].into()), Err(error));
     }
 }
 
@@ -88,8 +74,12 @@ fn the_hashes_that_peers_compare_never_change() {
 
     let config = Config::new(NodeId(1), [2, 3].map(NodeId));
     let mut replicator = Replicator::<OrSet<String>>::new(config, [], 0, Instant::default());
-    replicator.generation = Generation(7);
+    replicator.generation = generation(7);
     assert_eq!(replicator.hash_holders(&[NodeId(3)].into()), 0x6cb9_a286_76d6_b30a);
+}
+
+fn generation(number: u32) -> Generation {
+    Generation(NonZeroU32::new(number).expect("the number is not 0"))
 }
 
 fn have(report: &Report) -> Have {
