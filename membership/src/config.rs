@@ -151,13 +151,11 @@ impl Config {
     /// names can share a cluster.
     ///
     /// A name has 1 to 255 bytes, and its length plus 3 bytes counts toward the limit of the
-    /// metadata. Members older than 0.1.2 pass names on, but see them as extra bytes at the end of
-    /// the metadata. Upgrade programs that read metadata, such as users of `quorate-pool`, before
-    /// you name their peers.
+    /// metadata.
     ///
     /// In the unlikely case that two names have the same id, the newcomer stops and must be
-    /// renamed. If both have already joined, across a partition or through a seed of 0.1.1, the
-    /// name that sorts last stops. See [`Event::NameCollision`](crate::Event::NameCollision).
+    /// renamed. If both have already joined, across a partition, the name that sorts last stops.
+    /// See [`Event::NameCollision`](crate::Event::NameCollision).
     #[must_use]
     pub fn named(name: impl Into<String>, address: SocketAddr) -> Self {
         let name = name.into();

@@ -11,9 +11,6 @@ use thiserror::Error;
 /// key of 64 hex digits, as `openssl rand -hex 32` prints it, or the word `plain`. That word stands
 /// for datagrams without encryption, which have a tag from [`Config::key`](crate::Config::key).
 ///
-/// Because `plain` is the format of versions without a keyring, step 1 below can be part of a
-/// rolling upgrade from such a version.
-///
 /// # Key rotation
 ///
 /// Pass three rings to [`Cluster::set_keyring`](crate::Cluster::set_keyring). Begin a step when

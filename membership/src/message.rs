@@ -41,7 +41,7 @@ use crate::{gossip, swim};
 /// ```
 ///
 /// A member with a name appends it to its metadata. These bytes count as a name only if
-/// `NodeId::from_name` of it is the node. Versions before 0.1.2 pass them on as metadata.
+/// `NodeId::from_name` of it is the node.
 ///
 /// ```text
 /// metadata   that of the user | name in UTF-8 | u8 length of the name | 0xff | u8 version = 1

@@ -31,8 +31,7 @@ pub enum NotJoined {
         /// The error of the last lookup.
         reason: String,
     },
-    /// No seed has sent its list. Seeds of a version without encryption are also silent if the key
-    /// is wrong.
+    /// No seed has sent its list.
     #[error(
         "no seed of {seeds:?} has answered: check that one runs, that UDP is allowed, and that it \
          can reach the address of this member"
