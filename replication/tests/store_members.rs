@@ -167,14 +167,6 @@ async fn an_emptied_founder_with_the_settings_of_a_future_change_is_rebuilt() {
 }
 
 #[tokio::test]
-async fn a_member_that_answers_no_scan_prevents_a_change() {
-    let mut cluster = Cluster::new(&[0, 1, 2]).await;
-    cluster.stop(2).await;
-    let _old = Bare::start(node_config(&cluster.site, 2, &[0, 1, 2]), &[0, 1, 2]).await;
-    refused(cluster.nodes[&0].remove_member(NodeId(1)).await, "upgrade it");
-}
-
-#[tokio::test]
 async fn a_stuck_addition_outlives_its_future_costs_no_quorum_and_is_undone() {
     let mut cluster = Cluster::new(&[0, 1, 2]).await;
     // This node connects, but ignores all messages.

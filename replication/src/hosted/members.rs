@@ -23,9 +23,8 @@ impl Replica {
     ///
     /// Start the node on an empty directory, with all members and itself as its peers, and with
     /// the [`founders`](super::ReplicaConfig::founders) of the log. The members store its address,
-    /// so they need no restart. After the first change, release 0.1.1 cannot run this log. A
-    /// founder that is down during the first change votes again only once it has heard from all
-    /// members.
+    /// so they need no restart. A founder that is down during the first change votes again only
+    /// once it has heard from all members.
     ///
     /// # Errors
     ///
@@ -153,10 +152,11 @@ impl Replica {
             }
             callers.set_change(core, Some(change.clone()));
 
-            // The change would cut off a member that runs release 0.1.1.
+            // A member whose disk is not named in the roster loses its vote until it has heard from
+            // all others, so wait for the answer of each one that runs.
             let silent = core.probe(&change);
             if let Some(node) = silent.intersection(&connected).next() {
-                return Ok(Some(format!("{node} does not answer: upgrade it, or see its status")));
+                return Ok(Some(format!("{node} does not answer: see its status")));
             }
             if let Change::Add { node, address } = &change
                 && silent.contains(node)

@@ -163,7 +163,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// See [`Failed`]. Members that run release 0.1.1 do not answer.
+    /// See [`Failed`].
     ///
     /// # Examples
     ///

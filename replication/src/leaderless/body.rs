@@ -93,8 +93,6 @@ pub(super) enum Body {
     },
     /// The sender has durably copied its keys for the move of the session's layout.
     Copied,
-    /// The sender can decode scans. Release 0.1.1 takes this for an old `Flushed`, and ignores it.
-    KnowsScans,
     Scan(Box<ScanQuestion>),
     /// Answers `Scan` once the listed items are durable.
     Scanned(Box<ScanAnswer>),
@@ -175,7 +173,6 @@ impl fmt::Display for Body {
             Self::Flushed { .. } => f.write_str("Flushed"),
             Self::Forget { tombstones } => write!(f, "Forget tombstones={}", tombstones.len()),
             Self::Copied => f.write_str("Copied"),
-            Self::KnowsScans => f.write_str("KnowsScans"),
             Self::Scan(question) => write!(f, "Scan except={}", question.digests.len()),
             Self::Scanned(answer) => {
                 write!(f, "Scanned items={} lacking={}", answer.items.len(), answer.lacking.len())

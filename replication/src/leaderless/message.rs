@@ -36,7 +36,6 @@ use super::layout::LayoutId;
 /// 17 Copied
 /// 18 Scan    number, start, 0|1 end, is reversed (1), limit, list of digests (8)
 /// 19 Scanned number, 0|1 boundary, list of digests (8), list of items
-/// KnowsScans is a Flushed with the highest number
 /// ```
 ///
 /// Numbers are varints, or little-endian where a size is given. Lists, keys and items begin with

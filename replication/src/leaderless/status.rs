@@ -81,7 +81,7 @@ pub struct Stats {
     /// The recoveries from a rolled-back disk that this replica has begun.
     pub rollbacks: u64,
     /// The merges that found two values under one version, and so lost one of them. Some replica
-    /// was resumed from a memory snapshot, reused its seed, or runs release 0.1.1.
+    /// was resumed from a memory snapshot, or reused its seed.
     pub reused_versions: u64,
     /// The messages that were invalid, or came from a node with other replicas.
     pub ignored_messages: u64,

@@ -2,8 +2,7 @@
 //! itself as the primary. The claim identifies the proposal, and records the last take-over (a
 //! failover that an operator forced, accepting the loss of entries).
 //!
-//! Both values share one number because release 0.1.1 passes the claim on unchanged, but would drop
-//! or reject an additional field. [`Roles`] documents the bit layout.
+//! [`Roles`] documents the bit layout.
 
 use quorate_clocks::Generation;
 
@@ -19,11 +18,11 @@ impl Roles {
     /// Returns the last generation that may have begun with a take-over, or 0. Positions that
     /// are stored outside the log, such as those of readers, may lie past its end after one.
     ///
-    /// Each generation that release 0.1.1 has begun counts as a take-over. One that is 4,095 or
-    /// more generations old is forgotten.
+    /// In roles that release 0.1.1 has stored, the present generation counts as a take-over. A
+    /// take-over that is 4,095 or more generations old is forgotten.
     #[must_use]
     pub const fn last_take_over(&self) -> Generation {
-        // A claim written by 0.1.1 has no tag and does not record take-overs, so assume one.
+        // A claim stored by 0.1.1 has no tag and does not record take-overs, so assume one.
         if self.claim >> TAG_SHIFT != TAG {
             return self.generation;
         }

@@ -41,7 +41,7 @@ use super::{Entries, Index, Position, Roles};
 /// ```
 ///
 /// The kinds 12 and 13 repair a corrupt entry. The kind 14, and the payloads 3 and 4, come from a
-/// log that is compacted by key. Replicas of release 0.1.1 drop all of these as undecodable.
+/// log that is compacted by key.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message {
     pub(super) version: u64,

@@ -52,8 +52,8 @@ use crate::Copies;
 /// - An entry is committed only when it is durable on every replica that the authority may list as
 ///   in sync.
 /// - A backup truncates only entries that the primary of its generation lacks.
-/// - Only a take-over makes the log lose an entry known to be committed. Release 0.1.1
-///   does not record take-overs, so each generation that it begins counts as one.
+/// - Only a take-over makes the log lose an entry known to be committed. Stored roles with a claim
+///   that records no take-overs count as one.
 /// - A backup never continues its log past a removed tombstone that it needs. It empties the log
 ///   instead, and copies that of the primary.
 /// - Each accepted append has exactly one outcome, unless the replica is restarted.

@@ -22,7 +22,7 @@ use super::position::COUNTER_MAX;
 ///
 /// A u64 is little-endian, and all other numbers are varints. A set is its size and its ascending
 /// ids. From its highest bit on, a claim has `0xc1a1`, 12 bits with the number of generations since
-/// the last take-over, and 36 random bits. The claims of 0.1.1 are wholly random.
+/// the last take-over, and 36 random bits. Claims that 0.1.1 has stored are wholly random.
 ///
 /// # Examples
 ///

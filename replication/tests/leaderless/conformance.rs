@@ -75,7 +75,7 @@ fn layouts_and_scans_keep_their_meaning() {
     for (hex, text) in [
         ("09 0700000000000000 05 0800000000000000", "Open layout=5"),
         (&format!("0a 0700000000000000 {stored}"), "Layout 1"),
-        ("07 00 02 11 0f ffffffffffffffffff01", "Copied, KnowsScans"),
+        ("07 00 01 11", "Copied"),
         ("07 00 01 12 03 0161 01 017a 01 0a 01 0900000000000000", "Scan except=1"),
         ("07 00 01 13 03 01 016d 01 0900000000000000 00", "Scanned items=0 lacking=1"),
     ] {

@@ -113,16 +113,6 @@ fn a_scan_never_passes_over_the_keys_of_other_replicas() {
 }
 
 #[test]
-fn a_peer_gets_no_scan_until_it_has_shown_that_it_knows_them() {
-    let mut cluster = Cluster::new(3);
-    cluster.clog_at = Some((3, 1, "KnowsScans"));
-    cluster.scan(1, Scan::new(..), Quorum).unwrap();
-
-    let questions = cluster.sent.iter().filter(|it| it.message.to_string().contains("Scan except"));
-    assert_eq!(questions.map(|packet| packet.to).collect::<Vec<_>>(), [2]);
-}
-
-#[test]
 fn a_prefix_ends_before_the_next_one() {
     assert_eq!(Scan::prefix(b"a\xff\xff").end, Some(bytes("b")));
     assert_eq!(Scan::prefix(b"\xff").end, None);

@@ -135,7 +135,7 @@ fn later_layout(accepted: Option<Bytes>, version: u64) -> Result<Option<Layout>,
     Ok(layout.filter(|layout| layout.version() > version))
 }
 
-/// Release 0.1.1 allows all keys, so 16 random bytes keep this one apart from stored ones.
+/// A stored log may have any key of the user, so 16 random bytes keep this one apart.
 pub(super) const LAYOUT_KEY: &[u8] =
     b"\xfflayout\x9d\x41\xe7\x0b\xc2\x58\xa6\x1f\x83\xf4\x2e\xb9\x67\xd0\x15\x8c";
 

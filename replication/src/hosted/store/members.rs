@@ -7,11 +7,9 @@ use quorate_core::{NodeId, Timer as _};
 use quorate_host::RequestError;
 
 use super::Store;
-use super::agreement::{LAYOUT_KEY, Setback};
+use super::agreement::Setback;
 use super::plan::{Goal, Step};
-use crate::Copies;
 use crate::hosted::change::{self, Change, PROBE_INTERVAL, unfinished};
-use crate::leaderless::{Failed, Scan};
 
 impl Store {
     /// Adds a running node, and waits until it has all keys. Call it at any member, while all
@@ -20,8 +18,7 @@ impl Store {
     ///
     /// Start the node on an empty directory, with all members and itself as its peers, and with
     /// the founders of the store as its [`replicas`](crate::leaderless::Config::replicas). The
-    /// members store its address, so they need no restart. After the first change, release 0.1.1
-    /// cannot run this store.
+    /// members store its address, so they need no restart.
     ///
     /// Start a member that has lost its directory in the same way. **A sole founder that lists only
     /// itself would begin a second store**, so its status warns until it has the new settings.
@@ -157,8 +154,8 @@ impl Store {
             // layout, and so no longer needs that node.
             Step::Done { version } => return self.prepare(version).await.map(drop),
             Step::Copying => {}
-            Step::Propose { version, next, copies } => {
-                self.probe(goal, copies).await?;
+            Step::Propose { version, next } => {
+                self.probe(goal).await?;
                 let ballot = self.prepare(version).await?;
                 *has_begun = true;
                 self.choose(ballot, *next).await?;
@@ -167,8 +164,8 @@ impl Store {
         Err(Setback::Obstacle("the members are copying the keys: repeat the call".to_owned()))
     }
 
-    /// Checks that the connected nodes can take part in the change.
-    async fn probe(&self, goal: &Goal, copies: Copies) -> Result<(), Setback> {
+    /// Checks that the nodes which the change needs stay connected.
+    async fn probe(&self, goal: &Goal) -> Result<(), Setback> {
         // A node that refuses this one is connected for a moment after each attempt.
         for _ in 0..STEADY_PROBES {
             self.running.runtime().sleep(PROBE_INTERVAL).await;
@@ -176,13 +173,7 @@ impl Store {
                 return Err(Setback::Obstacle(obstacle));
             }
         }
-
-        // The change would cut off a member that runs release 0.1.1, which answers no scan.
-        match self.range(Scan::prefix(LAYOUT_KEY), copies).await {
-            Ok(_) => Ok(()),
-            Err(Failed::TooFew { .. }) => Err(Setback::Obstacle(OLD_MEMBER.to_owned())),
-            Err(failed) => Err(failed.into()),
-        }
+        Ok(())
     }
 
     async fn plan(&self, goal: &Goal) -> Result<Step, Setback> {
@@ -190,8 +181,6 @@ impl Store {
         self.running.with(move |core, callers, _| goal.plan(core, &mut callers.peers)).await?
     }
 }
-
-const OLD_MEMBER: &str = "a member does not answer: upgrade it, or see its status";
 
 /// A change takes up to three choices, new connections and a copy.
 const TIMEOUTS_PER_CHANGE: u32 = 5;

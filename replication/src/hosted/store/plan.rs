@@ -12,7 +12,6 @@ use quorate_host::RequestError;
 use super::addresses::Addresses;
 use super::agreement::{NO_QUORUM, Setback};
 use super::peers::{Peers, START_OR_EXPEL};
-use crate::Copies;
 use crate::hosted::change::Change;
 use crate::leaderless::{Layout, Placement, Store};
 
@@ -28,11 +27,10 @@ pub(super) struct Goal {
 pub(super) enum Step {
     /// The change cannot begin yet, for this reason.
     Blocked(String),
-    /// The change can begin with `next`, if these `copies` answer a probe.
+    /// The change can begin with `next`.
     Propose {
         version: u64,
         next: Box<Layout>,
-        copies: Copies,
     },
     Copying,
     Done {
@@ -60,12 +58,7 @@ impl Goal {
         if let Some(obstacle) = self.obstacle(core, peers, &next) {
             return Ok(Step::Blocked(obstacle));
         }
-
-        // Probe all members that answer. During a move, the two placements may differ in size, so
-        // ask for a quorum of each instead.
-        let answering = (&membership.members - &peers.silent(core)).len();
-        let copies = layout.target().map_or(Copies::Number(answering), |_| Copies::Quorum);
-        Ok(Step::Propose { version: layout.version(), next, copies })
+        Ok(Step::Propose { version: layout.version(), next })
     }
 
     /// Returns `None` if the change has not begun.

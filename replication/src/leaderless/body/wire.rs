@@ -66,7 +66,6 @@ impl Wire for Body {
                 out.put_u8(16);
                 put_list(tombstones, out);
             }
-            Self::KnowsScans => put_numbered(15, u64::MAX, out),
             Self::Copied => out.put_u8(17),
             Self::Scan(question) => put_scan(question, out),
             Self::Scanned(answer) => {
@@ -106,10 +105,7 @@ impl Wire for Body {
             12 => Self::Check { number: number(input)?, tombstones: tombstones(input)? },
             13 => Self::Checked { number: number(input)?, lacking: tombstones(input)? },
             14 => Self::Flush { number: number(input)? },
-            15 => match number(input)? {
-                u64::MAX => Self::KnowsScans,
-                number => Self::Flushed { number },
-            },
+            15 => Self::Flushed { number: number(input)? },
             16 => Self::Forget { tombstones: tombstones(input)? },
             17 => Self::Copied,
             18 => Self::Scan(Box::new(take_scan(input)?)),

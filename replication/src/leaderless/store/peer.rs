@@ -39,15 +39,11 @@ pub(super) struct Peer {
 /// The state of the current session. Its queues hold ids and keys, and an item is looked up only
 /// when the link has room. A slow link therefore carries no superseded items or expired requests.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Session {
     pub(super) stage: Stage,
     pub(super) is_epoch_due: bool,
     /// Whether the peer has sent `Copied`.
     pub(super) has_copied: bool,
-    /// Whether `KnowsScans` has arrived, and whether it has been sent.
-    pub(super) knows_scans: bool,
-    pub(super) has_announced_scans: bool,
     /// The peer's `Check` that has yet to be answered.
     pub(super) check: Option<Check>,
     /// The local requests that have yet to be sent to the peer.

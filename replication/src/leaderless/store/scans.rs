@@ -11,7 +11,7 @@ use quorate_core::{Instant, Reply, RequestId, WriteId};
 
 use super::Store;
 use super::local::Local;
-use super::peer::{Peer, Question, Stage};
+use super::peer::{Peer, Question};
 use super::quorum::Quorum;
 use crate::Copies;
 use crate::leaderless::body::{Body, ScanAnswer, ScanQuestion};
@@ -77,8 +77,7 @@ impl Store {
     /// snapshot.
     ///
     /// This node must be a replica of the keys at which the scan begins. Scan one space at a time:
-    /// keys between spaces are refused, because a newer layout may have them. Peers that run
-    /// release 0.1.1 do not answer.
+    /// keys between spaces are refused, because a newer layout may have them.
     ///
     /// # Errors
     ///
@@ -137,10 +136,6 @@ impl Store {
         }
 
         match open.answers.get_mut(&peer_index) {
-            // Release 0.1.1 cannot decode `Scan`, so wait for `KnowsScans`. It has no other layout.
-            None if self.local.layout.version() == 0 && !peer.session.knows_scans => {
-                peer.announce_scans();
-            }
             None => {
                 let number = peer.ask(Question::Scan { request: id });
                 let limit = open.scan.limit.min(PAGE_KEYS_MAX);
@@ -163,17 +158,6 @@ impl Store {
                 }
             }
         }
-    }
-
-    /// Handles `KnowsScans`, and sends the questions that have waited for it.
-    pub(super) fn handle_knows_scans(&mut self, peer_index: usize) {
-        let peer = &mut self.peers[peer_index];
-        let were_held_back = !peer.session.knows_scans && self.local.layout.version() == 0;
-        if were_held_back && peer.session.stage == Stage::Complete {
-            peer.session.requests.extend(self.scans.ids());
-        }
-        peer.session.knows_scans = true;
-        peer.announce_scans();
     }
 
     pub(super) fn handle_scanned(
@@ -340,13 +324,6 @@ impl Peer {
             ScanAnswer { number: question.number, boundary: listing.boundary, lacking, items };
         self.send_after(local, listing.write, Body::Scanned(Box::new(answer)));
         true
-    }
-
-    fn announce_scans(&mut self) {
-        if !self.session.has_announced_scans {
-            self.session.has_announced_scans = true;
-            self.send(Body::KnowsScans);
-        }
     }
 }
 

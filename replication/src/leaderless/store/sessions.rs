@@ -135,7 +135,6 @@ impl Store {
             Body::Stored { number } => self.handle_stored(peer_index, number)?,
 
             // Scans.
-            Body::KnowsScans => self.handle_knows_scans(peer_index),
             Body::Scan(question) => peer.session.scans.push_back(*question),
             Body::Scanned(answer) => self.handle_scanned(peer_index, *answer)?,
 

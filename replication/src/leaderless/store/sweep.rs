@@ -260,7 +260,7 @@ impl Store {
     }
 
     fn forget(&mut self, Batch { tombstones, replaced, last, peers }: Batch) {
-        // The ids of pruned items share the list with tombstones. Release 0.1.1 ignores them.
+        // The ids of pruned items share the list with tombstones.
         let ids = tombstones.iter().copied().chain(replaced.iter().map(|writers| writers.id));
         for peer in self.peers.iter_mut().filter(|peer| peers.contains(peer.index)) {
             peer.send(Body::Forget { tombstones: ids.clone().collect() });

@@ -38,8 +38,7 @@ impl<D: Disk + 'static> LogStore<D> {
     /// them. Returns `None` if there are none, or if the replica has yet to compare its log with
     /// that of the primary. Does not block.
     ///
-    /// Call it from time to time at every replica. All replicas need a `LogStore`, and a release
-    /// after 0.1.1.
+    /// Call it from time to time at every replica. All replicas need a `LogStore`.
     #[doc(alias = "log compaction")]
     pub fn compaction_by_key(&self, replica: &mut Replica, end: Index) -> Option<KeyCompaction<D>> {
         let bounds = replica.begin_key_compaction(end)?;

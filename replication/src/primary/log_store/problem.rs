@@ -48,7 +48,7 @@ pub enum Problem {
     /// the affected entries are kept only in memory.
     #[error("the log is corrupt ({0}), so the next start may fail: {REBUILD_ADVICE}")]
     Damaged(Damage),
-    /// After a take-over, or under a primary of 0.1.1, committed entries were moved into `file`.
+    /// After a take-over, committed entries were moved into `file`.
     #[error(
         "committed entries were cut, because the primary lacked them: they are saved in the file \
          {file} of the log; append those that you need again, and move the file away"
