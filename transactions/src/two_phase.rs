@@ -368,8 +368,7 @@ impl TwoPhaseCommit {
         let is_probe = id.start == PROBE_GENERATION;
 
         match body {
-            // A probe. It is encoded as a yes vote for a reserved generation, so that even a peer
-            // on format version 1, which has no probes, sends an answer.
+            // A probe, which has the form of a yes vote for a reserved generation.
             Body::Yes(probe) if is_coordinator && is_probe => {
                 self.handle_probe(from, probe);
                 Handled::Accepted
@@ -379,16 +378,7 @@ impl TwoPhaseCommit {
                 if is_from_coordinator && self.links.has_sent(probe) =>
             {
                 let undecided = id..=TransactionId { number: last_number, ..id };
-                self.handle_echo(from, probe, Some(&undecided));
-                Handled::Accepted
-            }
-            // A peer on format version 1 treated our probe as a vote for an unknown transaction.
-            // Its abort serves as the echo.
-            Body::Decide(probe, _) if is_probe => {
-                if !is_from_coordinator || !self.links.has_sent(probe) {
-                    return Handled::Ignored;
-                }
-                self.handle_echo(from, probe, None);
+                self.handle_echo(from, probe, &undecided);
                 Handled::Accepted
             }
             // Phase 1 at the participant: the coordinator asks for a vote.

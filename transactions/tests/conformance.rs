@@ -145,7 +145,7 @@ fn the_cores_write_the_stored_bytes() {
     let mut sessions = Sessions::default();
     _ = (sessions.offer(9, 1, 0, 200), sessions.answer(9, "answer"), sessions.offer(7, 0, 0, 1));
     lines.insert(line("sessions", &sessions));
-    // Messages that an old node needs, ids and sessions keep their bytes.
+    // Messages, ids and sessions keep their bytes.
     let (old, new): (Vec<_>, Vec<_>) = lines.into_iter().partition(|line| line.contains(" 01"));
     let unchanged = VERSION_1.lines().filter(|line| !line.contains(" Record {"));
     for line in unchanged {

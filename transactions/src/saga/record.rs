@@ -159,7 +159,7 @@ impl Record {
         self.header.map(|header| header.position.sequence)
     }
 
-    /// Returns the oldest version that can hold the record, so that 0.1.1 reads most logs.
+    /// Returns the version with which the entry is stored. The decoder accepts no other one.
     const fn version(&self) -> u8 {
         match &self.entry {
             Entry::Crashes(_) => 3,
@@ -185,8 +185,8 @@ impl Change {
         matches!(self, Self::Started { name, hash, .. } if *hash == function_hash(name))
     }
 
-    /// Returns whether 0.1.1 lacks this kind of change.
-    pub(super) const fn is_of_function(&self) -> bool {
+    /// Returns whether only a function has this kind of change.
+    const fn is_of_function(&self) -> bool {
         matches!(self, Self::Turn(_) | Self::Signal(_) | Self::Expired | Self::TurnedBack)
     }
 

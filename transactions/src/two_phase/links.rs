@@ -99,12 +99,6 @@ impl TwoPhaseCommit {
         true
     }
 
-    /// Sends a probe alongside a retransmission. The answer reveals the format version of the peer.
-    pub(super) fn probe_for(&mut self, to: NodeId, key: Key) {
-        self.links.note_overdue(self.now, to, key);
-        self.send_probe(to);
-    }
-
     /// Answers a probe. The echo waits for all pending writes, so that it overtakes no answer.
     pub(super) fn handle_probe(&mut self, from: NodeId, probe: u64) {
         let id = self.oldest_undecided();
@@ -113,26 +107,24 @@ impl TwoPhaseCommit {
     }
 
     /// Sends the messages that were waiting for this echo. `undecided` has the transactions that
-    /// the peer may not have decided yet, or is `None` if the peer knows only format version 1.
+    /// the peer may not have decided yet.
     pub(super) fn handle_echo(
         &mut self,
         from: NodeId,
         probe: u64,
-        undecided: Option<&RangeInclusive<TransactionId>>,
+        undecided: &RangeInclusive<TransactionId>,
     ) {
         let min_pause = self.config.min_pause;
         for (Key { id, role }, step) in self.links.take_due(self.now, min_pause, from, probe) {
-            match (role, undecided) {
+            match role {
                 // The jam has ended, so the work that was held back can leave.
-                (Role::Coordinator, _) if step == Step::Release => self.release_work(id, from),
+                Role::Coordinator if step == Step::Release => self.release_work(id, from),
                 // The request or its answer is lost.
-                (Role::Coordinator, _) => self.send_request(id, from),
+                Role::Coordinator => self.send_request(id, from),
                 // The coordinator waits for other votes, or will ask for this one again.
-                (Role::Participant, Some(undecided)) if undecided.contains(&id) => {}
+                Role::Participant if undecided.contains(&id) => {}
                 // The coordinator has decided, and its decision is lost.
-                (Role::Participant, Some(_)) => self.resend_vote(id),
-                // Format version 1 cannot read `RepeatedYes`.
-                (Role::Participant, None) => self.send_plain_vote(id),
+                Role::Participant => self.resend_vote(id),
             }
         }
 

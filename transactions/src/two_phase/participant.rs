@@ -232,15 +232,12 @@ impl TwoPhaseCommit {
         }
 
         let is_asked_again = std::mem::take(&mut open.is_asked_again);
-        let OpenBranch { write, attempts, is_orphaned, .. } = *open;
+        let OpenBranch { write, is_orphaned, .. } = *open;
         let key = Key::participant(id);
         if is_asked_again && !is_orphaned {
             self.send_plain_vote(id);
         } else if self.may_send(write) && self.may_resend(id.coordinator, key, 0) {
             self.resend_vote(id);
-            if attempts >= ATTEMPTS_BEFORE_PROBE {
-                self.probe_for(id.coordinator, key);
-            }
         }
         self.schedule_vote_resend(id);
     }
@@ -279,8 +276,8 @@ impl TwoPhaseCommit {
     /// Sends the yes vote without the fingerprint, the hash of its work.
     ///
     /// A coordinator with a new log could mistake such a vote for one on different work. It is
-    /// therefore sent only in answer to a `Prepare`, or to a peer on format version 1.
-    pub(super) fn send_plain_vote(&mut self, id: TransactionId) {
+    /// therefore sent only in answer to a `Prepare`.
+    fn send_plain_vote(&mut self, id: TransactionId) {
         let open = self.branches.get(&id).filter(|open| open.is_waiting() && !open.is_orphaned);
         let Some(open) = open else { return };
         self.send_to_coordinator(id, Body::Yes(open.branch.number), open.write);
@@ -380,7 +377,3 @@ impl OpenBranch {
         matches!(self.branch.phase, Prepared | Resolved(_))
     }
 }
-
-/// After this many attempts, a retransmitted vote is accompanied by a probe. A coordinator on
-/// format version 1 cannot read that vote, but does answer the probe.
-const ATTEMPTS_BEFORE_PROBE: u32 = 2;

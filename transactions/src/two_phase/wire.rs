@@ -14,7 +14,7 @@ use crate::{Decision, TransactionId};
 /// # Format
 ///
 /// ```text
-/// message      version, id, body            the lowest version that has the body
+/// message      version, id, body            the version is that of the body
 /// id           coordinator, generation, number
 /// body, 1      1, work                      Prepare
 ///              2, branch                    Yes; if the generation is 0: 2, probe (a ping)
@@ -27,8 +27,7 @@ use crate::{Decision, TransactionId};
 /// ```
 ///
 /// Versions, kinds and decisions are one byte, and other numbers are varints. The work begins with
-/// its length. A node that knows only version 1 drops the other messages, and no decision depends
-/// on them.
+/// its length.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message {
     pub(super) id: TransactionId,
@@ -43,8 +42,7 @@ pub(super) enum Body {
     /// participant: see [`Branch`].
     ///
     /// With [`PROBE_GENERATION`] in the id, the message is a probe instead: a numbered ping whose
-    /// `Echo` shows which earlier messages were lost. Probes share the kind of `Yes` so that nodes
-    /// of version 1 answer them, too.
+    /// `Echo` shows which earlier messages were lost.
     Yes(u64),
     /// The participant refuses the work.
     No,
@@ -179,7 +177,6 @@ impl Wire for Message {
             Body::Orphaned => 10,
             Body::LostVote => 11,
         };
-        // Kinds 1 to 7 keep version 1, so that old nodes can read them.
         let version = if kind <= 7 { 1 } else { 2 };
         out.put_u8(version);
         self.id.put(out);
@@ -426,7 +423,5 @@ pub(super) const ANY_BRANCH: u64 = 0;
 /// The fingerprint of a branch from a record of format version 1. It matches any work.
 pub(super) const NO_FINGERPRINT: u64 = 0;
 
-/// The generation (`TransactionId::start`) that marks a `Yes` as a probe. No transaction has it. A
-/// node that knows only version 1 takes the probe for a vote, and answers with an abort for the
-/// same number. That abort serves as the echo.
+/// The generation (`TransactionId::start`) that marks a `Yes` as a probe. No transaction has it.
 pub(super) const PROBE_GENERATION: u64 = 0;

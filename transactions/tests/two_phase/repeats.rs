@@ -1,13 +1,11 @@
-//! Repeats after losses, also between nodes of both format versions.
+//! Repeats after losses.
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_core::{NodeId, Protocol as _};
 use quorate_transactions::Decision::{self, Abort, Commit};
 
 use super::{Cluster, count, played};
-use crate::conformance::from_hex;
 
 const TRANSACTIONS: usize = 20;
 
@@ -21,26 +19,14 @@ fn begun(work_bytes: usize) -> Cluster {
     cluster
 }
 
-/// Runs for `millis`. The node `old` reads and answers messages as format version 1 does.
-fn run(cluster: &mut Cluster, millis: u64, old: Option<usize>) {
+fn run(cluster: &mut Cluster, millis: u64) {
     for _ in 0..millis / 10 {
         for node in 0..2 {
             cluster.persist(node);
         }
         for (from, to, message) in std::mem::take(&mut cluster.messages) {
-            match (Some(to) == old, &message[..]) {
-                // Such a node repeats without probes. The echo stands for that.
-                (true, [2, _, _, _, kind, ..]) if *kind != 9 => {}
-                // A probe is a yes vote for an unknown transaction, and is answered with an abort.
-                (true, [1, node, 0, 0, 2, probe @ ..]) => {
-                    let abort = Bytes::from([&[1, *node, 0, 0, 5], probe, &[0]].concat());
-                    cluster.messages.push_back((to, from, abort));
-                }
-                _ => {
-                    cluster.messages.push_front((from, to, message));
-                    cluster.play(&format!("deliver n{from} n{to}"));
-                }
-            }
+            cluster.messages.push_front((from, to, message));
+            cluster.play(&format!("deliver n{from} n{to}"));
         }
         cluster.advance(cluster.now + Duration::from_millis(10));
     }
@@ -53,45 +39,30 @@ fn decisions(cluster: &Cluster) -> Vec<Decision> {
 #[test]
 fn each_lost_burst_of_messages_is_repeated_within_a_second() {
     let rounds = [("n0 n1", "persist n1"), ("n1 n0", "persist n0"), ("n0 n1", "persist n1")];
-    for old in [None, Some(0), Some(1)] {
-        for work_bytes in [1, 1000] {
-            // Requests, votes, commits or acknowledgements are lost.
-            for lost in 0..4 {
-                let mut cluster = begun(work_bytes);
-                for (link, persist) in &rounds[..lost] {
-                    cluster.play(&format!("deliver {link};").repeat(TRANSACTIONS)).play(persist);
-                }
-                assert_eq!(std::mem::take(&mut cluster.messages).len(), TRANSACTIONS);
-                run(&mut cluster, 1000, old);
-                assert_eq!(decisions(&cluster), [Commit; TRANSACTIONS], "{old:?} {lost}");
-                assert_eq!(cluster.core(0).unwrap().poll_timeout(), None, "{old:?} {lost}");
+    for work_bytes in [1, 1000] {
+        // Requests, votes, commits or acknowledgements are lost.
+        for lost in 0..4 {
+            let mut cluster = begun(work_bytes);
+            for (link, persist) in &rounds[..lost] {
+                cluster.play(&format!("deliver {link};").repeat(TRANSACTIONS)).play(persist);
             }
+            assert_eq!(std::mem::take(&mut cluster.messages).len(), TRANSACTIONS);
+            run(&mut cluster, 1000);
+            assert_eq!(decisions(&cluster), [Commit; TRANSACTIONS], "{lost}");
+            assert_eq!(cluster.core(0).unwrap().poll_timeout(), None, "{lost}");
         }
     }
 }
 
 #[test]
-fn a_restarted_coordinator_of_either_version_aborts_what_it_has_forgotten() {
-    for old in [None, Some(0)] {
-        for delivered in [1, TRANSACTIONS] {
-            let mut cluster = begun(1);
-            cluster.play(&"deliver n0 n1;".repeat(delivered)).play("persist n1").messages.clear();
-            cluster.play("crash n0 lost; restart n0");
-            run(&mut cluster, 1000, old);
-            assert_eq!(decisions(&cluster), vec![Abort; delivered], "{old:?}");
-        }
+fn a_restarted_coordinator_aborts_what_it_has_forgotten() {
+    for delivered in [1, TRANSACTIONS] {
+        let mut cluster = begun(1);
+        cluster.play(&"deliver n0 n1;".repeat(delivered)).play("persist n1").messages.clear();
+        cluster.play("crash n0 lost; restart n0");
+        run(&mut cluster, 1000);
+        assert_eq!(decisions(&cluster), vec![Abort; delivered]);
     }
-}
-
-#[test]
-fn a_probe_and_its_echo_in_version_1_have_the_bytes_of_the_release() {
-    let mut cluster = begun(1);
-    cluster.play("deliver n0 n1; deliver n0 n1; persist n1; crash n0 lost; at 100ms; at 1s");
-    assert!(cluster.messages.contains(&(1, 0, from_hex("010000000201"))));
-    let lines = super::inject(&mut cluster, 0, 1, &from_hex("01000000050100"));
-    assert!(
-        !lines.is_empty() && lines.iter().all(|it| it.contains("Yes") && !it.contains("repeated"))
-    );
 }
 
 #[test]
@@ -101,21 +72,19 @@ fn votes_are_not_repeated_while_the_coordinator_waits_for_another_node() {
         cluster.play("commit; drop n0 n2");
     }
     cluster.play("crash n2 lost; settle").lines.clear();
-    run(&mut cluster, 4000, None);
+    run(&mut cluster, 4000);
     assert!(count(&cluster, "n1: -> n0") <= 40, "at most one message in each pause of 100 ms");
 }
 
 #[test]
 fn after_a_timeout_long_work_waits_until_its_participant_answers() {
-    for old in [None, Some(1)] {
-        let mut cluster = begun(1000);
-        cluster.advance(cluster.now + Duration::from_secs(6));
-        cluster.messages.clear();
-        let now = cluster.now;
-        cluster.core(0).unwrap().commit(now, [(NodeId(1), vec![0; 1000].into())]).unwrap();
-        cluster.drain(0);
-        assert!(cluster.messages.iter().all(|(_, _, message)| message.len() < 100));
-        run(&mut cluster, 80, old);
-        assert_eq!(decisions(&cluster), [Commit], "{old:?}");
-    }
+    let mut cluster = begun(1000);
+    cluster.advance(cluster.now + Duration::from_secs(6));
+    cluster.messages.clear();
+    let now = cluster.now;
+    cluster.core(0).unwrap().commit(now, [(NodeId(1), vec![0; 1000].into())]).unwrap();
+    cluster.drain(0);
+    assert!(cluster.messages.iter().all(|(_, _, message)| message.len() < 100));
+    run(&mut cluster, 80);
+    assert_eq!(decisions(&cluster), [Commit]);
 }
