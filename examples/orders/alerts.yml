@@ -65,12 +65,3 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a failing task or an unusable pool"
           description: The event `problem found` in its log has the cause.
-
-      - alert: QuorateMigrationMissing
-        expr: >-
-          quorate_postgres_is_migrated == 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} runs without a migration"
-          description: The event `migration missing` in its log has the remedy.

@@ -29,10 +29,7 @@ impl Database {
         let mut total = 0;
         let mut failure = None;
         // The tables take turns, so that a busy or a failing one does not starve the others.
-        let mut statements = VecDeque::from([KEYS, RESPONSES, SAGAS, EVENTS]);
-        if self.require_limits_and_leases().is_ok() {
-            statements.push_back(LIMITS);
-        }
+        let mut statements = VecDeque::from([KEYS, RESPONSES, SAGAS, EVENTS, LIMITS]);
 
         let max_rows =
             bigint((BATCH_BYTES / self.config().max_payload_bytes.max(1)).clamp(1, BATCH_ROWS));

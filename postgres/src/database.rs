@@ -77,8 +77,9 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// [`Error::NoSchema`], [`Error::NewerSchema`] or [`Error::NoRight`] if the schema is unusable.
-    /// [`Error::Invalid`] for a wrong setting. A failed migration changes nothing.
+    /// [`Error::NoSchema`], [`Error::NoMigration`], [`Error::NewerSchema`] or [`Error::NoRight`] if
+    /// the schema is unusable. [`Error::Invalid`] for a wrong setting. A failed migration changes
+    /// nothing.
     pub async fn open(pool: PgPool, config: Config) -> Result<Self, Error> {
         Self::start(pool, None, config).await
     }
@@ -156,29 +157,6 @@ impl Database {
     /// because the user may change them, for example to rotate a password.
     pub(crate) fn background_options(&self) -> PgConnectOptions {
         self.0.background.clone().unwrap_or_else(|| (*self.pool().connect_options()).clone())
-    }
-
-    /// Returns whether the second migration is usable. It adds failover detection and set-aside
-    /// events to the outbox.
-    pub(crate) fn has_outbox_migration(&self) -> bool {
-        self.0.catalog.addition_count > 0
-    }
-
-    /// Returns why a migration is not usable, or `None` if all are.
-    #[cfg(feature = "metrics")]
-    pub(crate) fn missing_migration(&self) -> Option<&str> {
-        self.0.catalog.missing.as_deref()
-    }
-
-    /// Returns [`Error::NoMigration`] unless the migration for workflows is usable.
-    #[cfg(feature = "workflow")]
-    pub(crate) fn require_workflows(&self) -> Result<(), Error> {
-        self.0.catalog.require_addition(2)
-    }
-
-    /// Returns [`Error::NoMigration`] unless the tables `limits` and `leases` are usable.
-    pub(crate) fn require_limits_and_leases(&self) -> Result<(), Error> {
-        self.0.catalog.require_addition(3)
     }
 
     pub(crate) fn meter(&self) -> &Meter {

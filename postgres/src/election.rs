@@ -65,8 +65,6 @@ struct Leases(Database);
 impl Leases {
     async fn attempt(&self, request: Request) -> Result<Response, crate::Error> {
         let database = &self.0;
-        database.require_limits_and_leases()?;
-
         let Elections { idle_connections, slots, .. } = &database.0.elections;
         let _slot = slots.acquire().await;
         let connection = idle_connections.lock().pop();

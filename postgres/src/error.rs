@@ -14,7 +14,7 @@ pub enum Error {
     /// A statement or the connection has failed. See [`is_conflict`](Self::is_conflict).
     #[error(transparent)]
     Database(#[from] sqlx::Error),
-    /// The tables are missing, or too old for this version of the crate.
+    /// The tables are missing.
     #[error(
         "the schema {schema} is missing or incomplete: check the name of the database, and set \
          `Config::migrates` or apply the migrations of quorate-postgres"
@@ -23,10 +23,18 @@ pub enum Error {
         /// The quoted name.
         schema: String,
     },
-    /// The call needs a migration that `Database::open` could not apply or use.
-    #[error("a migration is missing; fix the cause, and open the database again: {reason}")]
+    /// The schema is of an earlier version of this crate, and `Database::open` could not migrate
+    /// it. Nothing has changed.
+    #[error(
+        "the schema {schema} lacks migration {number} of quorate-postgres ({reason}): let the \
+         owner apply it and all later ones, and grant the rights on their tables"
+    )]
     NoMigration {
-        /// The cause, and the remedy.
+        /// The quoted name.
+        schema: String,
+        /// The first missing one of [`migrations`](crate::migrations), counted from 1.
+        number: usize,
+        /// Why this replica has not applied it.
         reason: String,
     },
     /// A later version of this crate has migrated the schema.

@@ -42,9 +42,8 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// [`Error::NoMigration`] if this replica runs without the fourth migration.
+    /// None: [`open`](Self::open) has checked the table.
     pub fn limits(&self) -> Result<Limits, Error> {
-        self.require_limits_and_leases()?;
         Ok(Limits { database: self.clone() })
     }
 }

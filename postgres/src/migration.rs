@@ -1,13 +1,13 @@
 //! Creates the schema, and checks that this version and this role can use it.
 //!
-//! The first migration is required, and sets the schema version. The later ones, called
-//! *additions*, are optional and leave the version unchanged, so that older replicas keep working.
+//! The first migration creates the schema, and sets its version. The later ones, called
+//! *additions*, leave that version unchanged, and are recognized by their columns.
 
 mod additions;
 
 use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 
-use self::additions::{ADDITIONS, Availability};
+use self::additions::ADDITIONS;
 use crate::call::lock_number;
 use crate::error::sqlstate;
 use crate::events::event;
@@ -21,13 +21,7 @@ use crate::{Config, Error};
 /// `usage` on the schema, and `select`, `insert`, `update` and `delete` on its tables. No extension
 /// is needed. The crate's `migrations` directory has the same SQL for the schema `quorate`.
 ///
-/// Only the first migration is required. If a later one is missing, or the role cannot access its
-/// tables, the replica logs a warning and runs without it and its successors until it restarts:
-///
-/// - Without the second, events cannot be set aside and get different ids. The replica only detects
-///   a failover if its own relay sees the positions go backward.
-/// - Without the third, `Workflows` does not start.
-/// - Without the fourth, rate limits and elections fail.
+/// [`Database::open`](crate::Database::open) fails unless all of them are applied.
 ///
 /// # Errors
 ///
@@ -46,7 +40,7 @@ pub fn migrations(schema: &str) -> Result<Vec<String>, Error> {
     Ok(files.map(|file| file.replace(FILE_SCHEMA, &schema)).collect())
 }
 
-/// What `Database::open` learned about the database: names, encoding and usable migrations.
+/// What `Database::open` learned about the database: its names and its encoding.
 #[derive(Debug)]
 pub(crate) struct Catalog {
     /// A quoted SQL identifier, as are `role` and `database`.
@@ -55,10 +49,6 @@ pub(crate) struct Catalog {
     database: String,
     /// Whether a column of type `text` takes every character except NUL.
     pub(crate) takes_unicode: bool,
-    /// How many of the optional migrations in [`ADDITIONS`] are usable.
-    pub(crate) addition_count: usize,
-    /// Why the next addition is not usable. `None` if all are.
-    pub(crate) missing: Option<String>,
 }
 
 impl Catalog {
@@ -75,8 +65,7 @@ impl Catalog {
 
         let names = sqlx::query_as(NAMES).persistent(false);
         let (role, database, takes_unicode) = names.fetch_one(&mut *tx).await?;
-        let mut catalog =
-            Self { schema, role, database, takes_unicode, addition_count: 0, missing: None };
+        let mut catalog = Self { schema, role, database, takes_unicode };
 
         match catalog.prepare(&mut tx, config).await {
             Ok(()) => tx.commit().await?,
@@ -86,16 +75,8 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Expands a statement template of this crate.
-    ///
-    /// `{schema}` becomes the name of the schema. SQL that needs an optional migration is written
-    /// as a comment: after `--+` for the outbox migration, and after `--*` for that of workflows.
-    /// If the migration is usable, its marker is removed, which activates the rest of the line.
+    /// Expands a statement template of this crate: `{schema}` becomes the name of the schema.
     pub(crate) fn sql(&self, statement: &'static str) -> AssertSqlSafe<String> {
-        let mut statement = statement.to_owned();
-        for mark in ADDITIONS[..self.addition_count].iter().filter_map(|addition| addition.mark) {
-            statement = statement.replace(mark, "");
-        }
         AssertSqlSafe(statement.replace("{schema}", &self.schema))
     }
 
@@ -109,7 +90,7 @@ impl Catalog {
         }
     }
 
-    /// Applies the missing migrations, and records which additions are usable.
+    /// Applies the missing migrations, and checks the rights on all tables.
     async fn prepare(&mut self, tx: &mut PgConnection, config: &Config) -> Result<(), Error> {
         // `create .. if not exists` fails if it runs concurrently, so replicas take turns.
         let lock = lock_number(&[b"migration", config.schema.as_bytes()]);
@@ -137,18 +118,10 @@ impl Catalog {
         for file in missing {
             self.apply(tx, file, has_version.is_some()).await?;
         }
-        if let Some(error) = self.missing_right(tx, TABLES).await? {
-            return Err(error);
-        }
-
         for addition in &ADDITIONS {
-            if let Availability::Missing { reason } = self.extend(tx, config, addition).await? {
-                event!(warn, "migration missing", reason = reason);
-                self.missing = Some(reason);
-                break;
-            }
-            self.addition_count += 1;
+            self.extend(tx, config, addition).await?;
         }
+        self.check_rights(tx).await?;
 
         let is_read_only: bool = sqlx::query_scalar(IS_READ_ONLY).fetch_one(&mut *tx).await?;
         if !is_read_only {
@@ -161,10 +134,6 @@ impl Catalog {
 
     /// Parks the open sagas after a restore. In a new schema, prepares to detect a later one.
     async fn check_for_restore(&self, tx: &mut PgConnection, is_new: bool) -> sqlx::Result<()> {
-        // The table `lineage` comes with the first addition.
-        if self.addition_count == 0 {
-            return Ok(());
-        }
         if is_new {
             return sqlx::query(self.sql(restored::NOTE_CREATION)).execute(tx).await.map(drop);
         }
@@ -176,17 +145,16 @@ impl Catalog {
         Ok(())
     }
 
-    /// Returns an error that describes a privilege which the role lacks on `tables`, if any.
-    async fn missing_right(
-        &self,
-        tx: &mut PgConnection,
-        tables: &[&str],
-    ) -> sqlx::Result<Option<Error>> {
-        let denied = sqlx::query_scalar(DENIED).bind(&self.schema).bind(tables);
-        Ok(denied.fetch_optional(tx).await?.map(|denied| self.no_right(denied)))
+    /// Fails with the first privilege on a table that the role lacks.
+    async fn check_rights(&self, tx: &mut PgConnection) -> Result<(), Error> {
+        let denied = sqlx::query_scalar(DENIED).bind(&self.schema).bind(TABLES);
+        match denied.fetch_optional(tx).await? {
+            Some(denied) => Err(self.no_right(denied)),
+            None => Ok(()),
+        }
     }
 
-    /// Runs one required migration. `has_schema` says whether the schema exists already.
+    /// Runs one of [`FILES`]. `has_schema` says whether the schema exists already.
     async fn apply(
         &self,
         tx: &mut PgConnection,
@@ -241,8 +209,8 @@ fn message_of(error: &sqlx::Error) -> String {
         .map_or_else(|| error.to_string(), |server| server.message().to_owned())
 }
 
-/// The required migrations. The file at index `n` creates version `n + 1`. A released file never
-/// changes.
+/// The migrations that set the version. The file at index `n` creates version `n + 1`. A released
+/// file never changes.
 const FILES: &[&str] = &[include_str!("../migrations/0001_quorate.sql")];
 
 /// The schema name in the migration files, which is replaced by the configured one.
@@ -259,6 +227,11 @@ const TABLES: &[&str] = &[
     "sagas",
     "saga_queue",
     "saga_changes",
+    "lineage",
+    "set_aside_events",
+    "saga_signals",
+    "limits",
+    "leases",
 ];
 
 const NAMES: &str = "
@@ -276,11 +249,11 @@ const VERSION: &str = "select coalesce(max(version), 1) from {schema}.quorate_ve
 /// While a dump is being restored, the unique constraints do not exist yet. `on conflict` then
 /// makes this statement fail, which keeps it from adding a duplicate of the row being restored.
 pub(crate) const SEED: &str = "
-    --+ with lineage as (
-    --+     insert into {schema}.lineage (is_only)
-    --+     select true where not exists (select from {schema}.lineage)
-    --+     on conflict (is_only) do nothing
-    --+ )
+    with lineage as (
+        insert into {schema}.lineage (is_only)
+        select true where not exists (select from {schema}.lineage)
+        on conflict (is_only) do nothing
+    )
     insert into {schema}.numbering (last_position)
     select greatest(0,
         (select max(position) from {schema}.events), (select max(sent) from {schema}.relays))

@@ -23,8 +23,7 @@
 //! The relay halves a failing batch until it has isolated one event, which the view `relay_status`
 //! shows as `failed_position`. That event blocks all later ones until it is [set
 //! aside](Event::set_aside), by your code or by an operator. If an operator sends it again, it gets
-//! a new position. It goes only to the same relay, provided that all replicas use the second
-//! [migration](crate::migrations).
+//! a new position. It goes only to the same relay.
 //!
 //! # Failovers and restores
 //!

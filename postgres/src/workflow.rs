@@ -90,13 +90,12 @@ impl Workflows {
     ///
     /// # Errors
     ///
-    /// [`NoMigration`](crate::Error::NoMigration), and the errors of [`Sagas::start`].
+    /// The errors of [`Sagas::start`].
     pub async fn start<S: Send + Sync + 'static>(
         database: &Database,
         config: Config,
         functions: Functions<S>,
     ) -> Result<Self, crate::Error> {
-        database.require_workflows()?;
         let registry = functions.into_registry().map_err(crate::Error::Invalid)?;
         let config = Config { definitions: registry.definitions(), ..config };
 
@@ -260,8 +259,8 @@ impl From<crate::Error> for Error {
     }
 }
 
-/// Also deletes stale signals. They remain if a replica of release 0.1.1, which does not know about
-/// signals, abandoned an earlier saga with this id.
+/// Also deletes stale signals. The table may have some of an earlier saga with this id, which
+/// release 0.1.1 has abandoned without deleting them.
 const SUBMIT: &str = "
     with new as (
         insert into {schema}.sagas (id, name, key, input) values ($1::numeric, $2, $3, $4)

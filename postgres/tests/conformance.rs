@@ -85,7 +85,6 @@ async fn stored_sagas_continue_and_a_new_one_has_the_same_definition() {
     lab.until(stored, &format!(r"{definition}|\x0101000003796573")).await;
 }
 
-/// Replicas of 0.1.1 claim only the definition of the test above.
 #[tokio::test]
 async fn a_salted_saga_has_another_definition_and_keeps_its_keys() {
     let Some(lab) = Lab::new().await else { return };

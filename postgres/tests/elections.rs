@@ -71,18 +71,13 @@ async fn many_locks_need_no_connection_of_the_pool() {
 }
 
 #[tokio::test]
-async fn a_missing_migration_and_a_damaged_row_are_named() {
+async fn a_damaged_row_is_named() {
     let Some(lab) = Lab::new().await else { return };
     lab.run("insert into quorate.leases values ('elections/billing', 'x')").await;
     assert!(matches!(
         lab.database.election("billing").campaign().await,
         Err(Error::Corrupt { .. })
     ));
-
-    lab.run("drop table quorate.leases").await;
-    let database = lab.replica(|config| config.migrates = false).await;
-    let error = database.election("billing").campaign().await.unwrap_err();
-    assert!(error.to_string().contains("apply the new migration"), "{error}");
 }
 
 const HOUR: Duration = Duration::from_secs(3600);

@@ -106,7 +106,7 @@ async fn a_running_relay_notices_that_the_numbering_has_fallen() {
 #[tokio::test]
 async fn a_relay_without_the_lease_records_the_server_and_notices_a_fall() {
     let Some(lab) = Lab::new().await else { return };
-    // A replica of 0.1.1 has the lease.
+    // Another replica has the lease.
     lab.run("insert into quorate.relays values ('broker', 9, 0, 'infinity')").await;
     lab.run("update quorate.numbering set last_position = 9").await;
     let (_relay, _batches) = relay(&lab.database, |_| {}).await;

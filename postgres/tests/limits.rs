@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_harness::postgres::Pooler;
-use quorate_postgres::workflow::{Functions, Workflows};
-use quorate_postgres::{Error, migrations, saga};
 use quorate_resilience::Quota;
 use quorate_resilience::rate::shared::{Request, Store as _, StoreError};
 
@@ -61,25 +59,6 @@ async fn a_bucket_is_deleted_only_after_it_is_full() {
         lab.run(&age).await;
         assert_eq!(lab.database.clean().await.unwrap(), deleted);
     }
-}
-
-#[tokio::test]
-async fn only_limits_need_the_fourth_migration() {
-    let Some(lab) = Lab::new().await else { return };
-    lab.run(&migrations("old").unwrap()[..3].concat()).await;
-    let database = lab.replica(|config| {
-        config.schema = "old".into();
-        config.migrates = false;
-    });
-    let database = database.await;
-
-    assert!(matches!(database.limits(), Err(Error::NoMigration { .. })));
-    database.clean().await.unwrap();
-    let started = Workflows::start(&database, saga::Config::default(), Functions::new()).await;
-    started.unwrap().stop().await;
-
-    let migrated = lab.replica(|config| config.schema = "old".into()).await;
-    assert_eq!(migrated.limits().unwrap().take(&request(b"ada")).await.unwrap().cells, 3);
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use quorate_harness::postgres::Pooler;
 use quorate_postgres::saga::{self, Definition, Outcome, SagaId, Sagas};
 use quorate_postgres::{Call, Config, Database, Error, migrations};
 
-use crate::lab::{Lab, done, guard, has_metric, holds_soon, open, soon};
+use crate::lab::{Lab, done, guard, open, soon};
 use crate::script::{relay, sagas, trip};
 
 /// Uses each part of the crate once.
@@ -150,46 +150,40 @@ async fn a_pooler_works_without_prepared_statements_or_says_so() {
 }
 
 #[tokio::test]
-async fn the_schema_of_0_1_1_works_where_it_cannot_be_migrated() {
+async fn a_schema_that_cannot_be_migrated_is_refused_with_the_missing_migration() {
     let Some(lab) = Lab::new().await else { return };
-    for schema in ["manual", "denied"] {
-        lab.run(&migrations(schema).unwrap()[0]).await;
-    }
-    lab.run(
-        "create role guest login; grant usage on schema denied to guest;
-         grant select, insert, update, delete on all tables in schema denied to guest;
-         revoke execute on function pg_control_system from public",
-    )
-    .await;
+    lab.run("create role guest login; revoke execute on function pg_control_system from public")
+        .await;
     let url = lab.url().replace("postgres@", "guest@");
-    let as_guest = async || open(&url, |config| config.schema = "denied".into()).await.unwrap();
-    let manual = lab.replica(|config| {
-        config.schema = "manual".into();
-        config.migrates = false;
-    });
 
-    for database in [manual.await, as_guest().await] {
-        exercise(&database).await;
-        assert!(has_metric(&database, "is_migrated 0").await);
-        assert!(has_metric(&database, "is_reachable 1").await);
+    for applied in 1..4 {
+        let schema = format!("old_{applied}");
+        let as_guest = async |migrates| {
+            let adjust = |config: &mut Config| {
+                config.schema.clone_from(&schema);
+                config.migrates = migrates;
+            };
+            open(&url, adjust).await
+        };
+        lab.run(&migrations(&schema).unwrap()[..applied].concat()).await;
+        lab.run(&format!(
+            "grant usage on schema {schema} to guest;
+             grant select, insert, update, delete on all tables in schema {schema} to guest"
+        ))
+        .await;
 
-        // No table could keep the event.
-        let (_relay, mut batches) = relay(&database, |config| config.name = "new".into()).await;
-        let sending = batches.expect("1=a").await;
-        sending.set_aside(0, "refused");
-        let _repeat = batches.expect("1=a").await;
-        assert!(holds_soon(async || database.problems().concat().contains("new migration")).await);
+        for migrates in [false, true] {
+            let error = as_guest(migrates).await.unwrap_err().to_string();
+            assert!(error.contains(&format!("lacks migration {}", applied + 1)), "{error}");
+            assert_eq!(error.contains("`migrates` is off"), !migrates, "{error}");
+        }
+
+        // The owner migrates, and the new tables need the grant again.
+        lab.replica(|config| config.schema.clone_from(&schema)).await;
+        let Err(Error::NoRight { grant, .. }) = as_guest(false).await else { panic!("{schema}") };
+        lab.run(&grant).await;
+        exercise(&as_guest(false).await.unwrap()).await;
     }
-
-    // The new tables need the grant again. The version that 0.1.1 reads stays.
-    lab.replica(|config| config.schema = "denied".into()).await;
-    assert_eq!(lab.show("select version from denied.quorate_version").await, "1");
-    assert!(has_metric(&as_guest().await, "is_migrated 0").await);
-    lab.run("grant select, insert, update, delete on all tables in schema denied to guest").await;
-    let database = as_guest().await;
-    assert!(has_metric(&database, "is_migrated 1").await);
-    let (_relay, mut batches) = relay(&database, |config| config.name = "last".into()).await;
-    batches.accept("1=a").await;
 }
 
 #[tokio::test]

@@ -8,8 +8,8 @@ mod stories;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use quorate_postgres::Database;
 use quorate_postgres::workflow::{Config, Error, Functions, Handle, Resolution, Workflows, days};
-use quorate_postgres::{Database, migrations};
 
 use self::services::{Saga, Services, plain, undoable};
 use self::stories::{ASLEEP, FOREVER, functions, result, trip, until};
@@ -288,18 +288,6 @@ async fn a_turn_after_a_takeover_is_counted_first_so_that_crashes_park_it() {
     until(&saga, "killed its process").await;
     saga.resume(Resolution::Retry).await.unwrap();
     assert_eq!(result(&saga).await.unwrap(), 14);
-}
-
-#[tokio::test]
-async fn functions_name_the_migration_that_they_lack() {
-    let Some(lab) = Lab::new().await else { return };
-    lab.run(&migrations("old").unwrap()[..2].concat()).await;
-    let database = lab.replica(|config| {
-        config.schema = "old".into();
-        config.migrates = false;
-    });
-    let started = Workflows::start(&database.await, Config::default(), Functions::new()).await;
-    assert!(started.unwrap_err().to_string().contains("apply the new migration"));
 }
 
 #[tokio::test]

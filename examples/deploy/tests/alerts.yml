@@ -49,8 +49,6 @@ tests:
         values: 1x90
       - series: 'quorate_postgres_is_reachable{job="orders",instance="a"}'
         values: 1x90
-      - series: 'quorate_postgres_is_migrated{job="orders",instance="a"}'
-        values: 1x40 0x50
       - series: 'quorate_postgres_event_delay_seconds{job="orders",instance="a"}'
         values: 0x40 0+60x50
       - series: 'quorate_postgres_saga_delay_seconds{job="orders",instance="a"}'
@@ -76,7 +74,6 @@ tests:
           - {labels: '{alertname="QuorateSagasParked",severity="warning"}', value: 1}
           - {labels: '{alertname="QuorateSagasRetry",severity="warning"}', value: 1}
           - {labels: '{alertname="QuorateReplicaProblem",severity="warning"}', value: 1}
-          - {labels: '{alertname="QuorateMigrationMissing",severity="warning"}', value: 1}
 
   - name: jobs that wait are reported once for all members
     interval: 1m

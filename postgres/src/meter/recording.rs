@@ -41,8 +41,6 @@ impl Database {
         gauges.register("is_reachable", "1 if the tables could be read", is_reachable);
         let problems = ConstGauge::new(self.problems().len() as u64);
         gauges.register("problems", "Background tasks whose last try has failed", problems);
-        let is_migrated = ConstGauge::new(u64::from(self.missing_migration().is_none()));
-        gauges.register("is_migrated", "1 if this replica uses all migrations", is_migrated);
 
         let mut metrics = String::new();
         // Writing to a `String` cannot fail.
@@ -146,7 +144,6 @@ const PREFIX: &str = "quorate_postgres";
 /// Well below 10 s, the default timeout of a scrape.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The text after `--+` only takes effect with the second migration; see `Catalog::sql`.
 const GAUGES: &str = "
     with slowest as (select coalesce(min(sent), 0) as sent from {schema}.relays)
     select
@@ -154,8 +151,7 @@ const GAUGES: &str = "
         count(*) filter (where last_error is not null and not is_parked) as retrying_sagas,
         count(*) filter (where is_parked) as parked_sagas,
         date_part('epoch', statement_timestamp() - min(run_at)) as saga_delay,
-        0::bigint --+ + (select count(*) from {schema}.set_aside_events)
-            as set_aside_events,
+        (select count(*) from {schema}.set_aside_events) as set_aside_events,
         (select count(*) from {schema}.events where position > (select sent from slowest))
             + (select count(*) from {schema}.outbox) as unsent_events,
         date_part('epoch', statement_timestamp() - coalesce(

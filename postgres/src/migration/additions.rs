@@ -1,7 +1,4 @@
-//! The optional migrations, which add tables and columns to the schema of release 0.1.1.
-//!
-//! A service that upgrades from 0.1.1 may not be allowed to alter its schema. It must still start,
-//! so a migration that cannot be applied only disables the features that need it.
+//! The migrations that add tables and columns to version 1 of the schema.
 
 use sqlx::{AssertSqlSafe, PgConnection};
 
@@ -9,41 +6,24 @@ use super::{Catalog, FILE_SCHEMA, INSUFFICIENT_PRIVILEGE, message_of};
 use crate::error::{READ_ONLY, sqlstate};
 use crate::{Config, Error};
 
-/// An optional migration.
 pub(super) struct Addition {
     pub(super) file: &'static str,
-    /// The comment marker for SQL that needs this migration; see [`Catalog::sql`].
-    pub(super) mark: Option<&'static str>,
-    new_tables: &'static [&'static str],
+    /// The number in the name of the file, and the position in `migrations`, from 1.
+    number: usize,
     /// The migration counts as applied if this table has `new_column`. Where the migration alters
     /// an existing table, this is that table; see [`IS_APPLIED`].
     altered_table: &'static str,
     new_column: &'static str,
 }
 
-pub(super) enum Availability {
-    Usable,
-    Missing { reason: String },
-}
-
 impl Catalog {
-    /// Returns an error unless the addition `number`, counted from 1, is usable.
-    pub(crate) fn require_addition(&self, number: usize) -> Result<(), Error> {
-        match &self.missing {
-            Some(reason) if self.addition_count < number => {
-                Err(Error::NoMigration { reason: reason.clone() })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Applies the addition if that is allowed, and checks the rights on its tables.
+    /// Applies the addition, unless the schema has it.
     pub(super) async fn extend(
         &self,
         tx: &mut PgConnection,
         config: &Config,
         addition: &Addition,
-    ) -> sqlx::Result<Availability> {
+    ) -> Result<(), Error> {
         let is_applied: bool = sqlx::query_scalar(IS_APPLIED)
             .bind(&self.schema)
             .bind(addition.altered_table)
@@ -51,46 +31,45 @@ impl Catalog {
             .fetch_one(&mut *tx)
             .await?;
         if is_applied {
-            return Ok(match self.missing_right(tx, addition.new_tables).await? {
-                Some(error) => Availability::Missing { reason: error.to_string() },
-                None => Availability::Usable,
-            });
+            return Ok(());
         }
 
         if !config.migrates {
-            let reason = "`migrates` is off: apply the new migration".to_owned();
-            return Ok(Availability::Missing { reason });
+            return Err(self.no_migration(addition, "`migrates` is off".to_owned()));
         }
-        self.apply_addition(tx, addition.file).await
+        self.apply_addition(tx, addition).await
     }
 
-    /// Runs the migration in a savepoint, so that a failure leaves the transaction usable.
+    /// Runs the migration in a savepoint, so that it can be repeated after a lock timeout.
     async fn apply_addition(
         &self,
         tx: &mut PgConnection,
-        file: &str,
-    ) -> sqlx::Result<Availability> {
-        let file = file.replace(FILE_SCHEMA, &self.schema);
+        addition: &Addition,
+    ) -> Result<(), Error> {
+        let file = addition.file.replace(FILE_SCHEMA, &self.schema);
         let script = format!("{SAVEPOINT}; {file} {RELEASE}");
 
         let mut tries = 0;
         loop {
             let applied = sqlx::raw_sql(AssertSqlSafe(script.as_str())).execute(&mut *tx);
-            let Err(error) = applied.await else { return Ok(Availability::Usable) };
+            let Err(error) = applied.await else { return Ok(()) };
             sqlx::raw_sql(ROLL_BACK).execute(&mut *tx).await?;
 
             tries += 1;
             match sqlstate(&error).as_str() {
                 // Another session is using the tables. Try again.
                 LOCK_TIMEOUT | DEADLOCK if tries < TRIES_MAX => {}
-                // This replica cannot apply the migration, and starts without it.
+                // This replica cannot apply the migration, so an operator must.
                 LOCK_TIMEOUT | DEADLOCK | INSUFFICIENT_PRIVILEGE | READ_ONLY => {
-                    let reason = message_of(&error) + ": let the owner apply the new migration";
-                    return Ok(Availability::Missing { reason });
+                    return Err(self.no_migration(addition, message_of(&error)));
                 }
-                _ => return Err(error),
+                _ => return Err(error.into()),
             }
         }
+    }
+
+    fn no_migration(&self, addition: &Addition, reason: String) -> Error {
+        Error::NoMigration { schema: self.schema.clone(), number: addition.number, reason }
     }
 }
 
@@ -98,22 +77,19 @@ impl Catalog {
 pub(super) const ADDITIONS: [Addition; 3] = [
     Addition {
         file: include_str!("../../migrations/0002_quorate_outbox.sql"),
-        mark: Some("--+"),
-        new_tables: &["lineage", "set_aside_events"],
+        number: 2,
         altered_table: "relays",
         new_column: "set_aside",
     },
     Addition {
         file: include_str!("../../migrations/0003_quorate_workflows.sql"),
-        mark: Some("--*"),
-        new_tables: &["saga_signals"],
+        number: 3,
         altered_table: "saga_queue",
         new_column: "signal_count",
     },
     Addition {
         file: include_str!("../../migrations/0004_quorate_limits_and_leases.sql"),
-        mark: None,
-        new_tables: &["limits", "leases"],
+        number: 4,
         altered_table: "leases",
         new_column: "record",
     },

@@ -19,8 +19,7 @@ pub struct Event {
     /// bits. Events that are set aside leave gaps, too.
     pub position: u64,
     /// A unique id within the schema. Unlike the position, it survives renumbering after a
-    /// failover, a restore or being set aside, provided that all replicas use the second
-    /// [migration](crate::migrations).
+    /// failover, a restore or being set aside.
     pub id: u128,
     /// The destination, which only your function interprets.
     pub topic: String,
@@ -61,8 +60,7 @@ impl Event {
     /// no effect after `confirm`.
     ///
     /// **Return the resulting error at once.** The relay must store the event before a later one is
-    /// sent, because consumers then ignore its position. On a schema without the second
-    /// [migration](crate::migrations), the event keeps failing instead.
+    /// sent, because consumers then ignore its position.
     #[doc(alias("dead letter", "poison"))]
     #[must_use = "return this error, and send no later event of the batch"]
     pub fn set_aside(&self, reason: impl fmt::Display) -> BoxError {

@@ -56,10 +56,6 @@ impl Lineage {
 
     /// Stores the identity of the server. Returns whether a failover or a restore has happened.
     async fn record(&self, tx: &mut Session<'_>) -> sqlx::Result<bool> {
-        if !tx.database.has_outbox_migration() {
-            return Ok(false);
-        }
-
         let mut server: Option<String> = None;
         if self.shows_timeline {
             server = tx.query_scalar(SERVER).fetch_one(tx.connection()).await?;

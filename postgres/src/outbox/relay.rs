@@ -251,17 +251,14 @@ impl Runner {
             self.grow_batches(began.elapsed());
         }
         self.record_receipt(cursor, &verdicts);
-        if self.receipt.is_some() {
-            return Ok(());
-        }
 
-        // No progress: the first event failed, or was set aside although the schema lacks the table
-        // for that.
-        let error = match result {
-            Err(error) if !verdicts.is_first_set_aside() => error,
-            _ => CANNOT_SET_ASIDE.to_owned(),
-        };
-        Err(self.yield_lease(Failure { error, position }).await)
+        match result {
+            // No progress: the first event has failed.
+            Err(error) if self.receipt.is_none() => {
+                Err(self.yield_lease(Failure { error, position }).await)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Doubles the batch size if a batch twice as large should finish within the timeout.
@@ -278,7 +275,7 @@ impl Runner {
 
     /// Remembers which events were confirmed or set aside, for the next transaction to store.
     fn record_receipt(&mut self, cursor: Cursor, verdicts: &Verdicts) {
-        self.receipt = verdicts.receipt(cursor.sent, self.database.has_outbox_migration());
+        self.receipt = verdicts.receipt(cursor.sent);
         let Some(receipt) = &self.receipt else { return };
 
         self.database.meter().add(Count::SentEvents, receipt.confirmed);
@@ -353,6 +350,3 @@ const STANDBY_PAUSE: Duration = Duration::from_millis(500);
 
 /// How many slow batches must succeed before a larger one is tried.
 const SLOW_SUCCESSES_MIN: u32 = 4;
-
-const CANNOT_SET_ASIDE: &str =
-    "the schema has no table for set-aside events: apply the new migration, and restart";

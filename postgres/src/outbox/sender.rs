@@ -96,24 +96,19 @@ impl Verdicts {
         }
     }
 
-    pub(super) fn is_first_set_aside(&self) -> bool {
-        let first = self.0.first().and_then(|slot| slot.verdict.get());
-        matches!(first, Some(Verdict::SetAside { .. }))
-    }
-
     /// Returns a receipt for the longest prefix of the batch that is confirmed or set aside, or
     /// `None` if that prefix is empty. `after` is the position before the batch.
-    pub(super) fn receipt(&self, after: i64, may_set_aside: bool) -> Option<Receipt> {
+    pub(super) fn receipt(&self, after: i64) -> Option<Receipt> {
         let mut receipt = Receipt { after, last: after, confirmed: 0, set_aside: Vec::new() };
         for Slot { position, verdict } in &self.0 {
             match verdict.get() {
                 Some(Verdict::Confirmed) => receipt.confirmed += 1,
-                Some(Verdict::SetAside { reason }) if may_set_aside => {
+                Some(Verdict::SetAside { reason }) => {
                     let event = SetAside { position: *position, reason: reason.clone() };
                     receipt.set_aside.push(event);
                 }
                 // This event must be retried, so the receipt cannot cover any later one.
-                Some(Verdict::SetAside { .. }) | None => break,
+                None => break,
             }
             receipt.last = *position;
         }

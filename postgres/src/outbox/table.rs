@@ -3,8 +3,6 @@
 //! `publish` inserts into `outbox`. A relay *numbers* those rows: it moves them to `events`, with
 //! consecutive positions from the counter in `numbering`. Each relay name has a row in `relays`,
 //! with its lease and the position `sent` up to which it has delivered.
-//!
-//! SQL after `--+` only takes effect with the second migration; see `Catalog::sql`.
 
 use bytes::Bytes;
 use sqlx::Row as _;
@@ -91,9 +89,9 @@ impl Table {
             // An operator may have deleted the row of a relay that still runs.
             register(&mut tx, &config.name).await?;
 
-            // A standby normally stops here. But the lease holder may have missed a failover, or
-            // run 0.1.1, which cannot detect one. A standby therefore goes on to check for lost
-            // positions in its first round, and whenever it sees the counter go backward.
+            // A standby normally stops here. But the lease holder may have missed a failover. A
+            // standby therefore goes on to check for lost positions in its first round, and
+            // whenever it sees the counter go backward.
             let last = tx.query_scalar(LAST_POSITION).fetch_one(tx.connection()).await?;
             if lineage.numbered.is_some_and(|numbered| numbered <= last) {
                 lineage.numbered = Some(last);
@@ -226,26 +224,19 @@ async fn take_lease(tx: &mut Session<'_>, name: &str, owner: i64) -> sqlx::Resul
         tx.query(TAKE_LEASE).bind(name).bind(owner).bind(seconds(tx.database.config().lease));
     let Some(row) = query.fetch_optional(tx.connection()).await? else { return Ok(None) };
 
-    let mut cursor = Cursor { sent: row.try_get("sent")?, ..Cursor::default() };
-    if tx.database.has_outbox_migration() {
-        cursor.failures = row.try_get::<i64, _>("failures")?.cast_unsigned();
-        cursor.set_aside = row.try_get("set_aside")?;
-    }
-    Ok(Some(cursor))
+    Ok(Some(Cursor {
+        sent: row.try_get("sent")?,
+        failures: row.try_get::<i64, _>("failures")?.cast_unsigned(),
+        set_aside: row.try_get("set_aside")?,
+        ..Cursor::default()
+    }))
 }
 
 /// Gives a batch the positions after `last`, and returns the new last position.
-async fn assign_positions(
-    tx: &mut Session<'_>,
-    config: &Config,
-    mut last: i64,
-) -> sqlx::Result<i64> {
+async fn assign_positions(tx: &mut Session<'_>, config: &Config, last: i64) -> sqlx::Result<i64> {
     let retention = seconds(tx.database.config().event_retention);
-    if tx.database.has_outbox_migration() {
-        let requeued =
-            tx.query(REQUEUE).bind(last).bind(retention).execute(tx.connection()).await?;
-        last = last.saturating_add_unsigned(requeued.rows_affected());
-    }
+    let requeued = tx.query(REQUEUE).bind(last).bind(retention).execute(tx.connection()).await?;
+    let last = last.saturating_add_unsigned(requeued.rows_affected());
 
     tx.query_scalar(NUMBER)
         .bind(last)
@@ -268,8 +259,8 @@ const REGISTER: &str = "
 /// Does nothing if another relay has taken over, an operator has moved `sent`, or a failover has
 /// lost these positions.
 const CONFIRM: &str = "
-    update {schema}.relays set sent = $4, last_error = null
-        --+ , failed_position = null, set_aside = case when set_aside > $4 then set_aside end
+    update {schema}.relays set sent = $4, last_error = null,
+        failed_position = null, set_aside = case when set_aside > $4 then set_aside end
     where name = $1 and owner = $2 and sent = $3
         and $4 <= (select last_position from {schema}.numbering)";
 
@@ -290,23 +281,22 @@ const TAKE_LEASE: &str = "
         end,
         sent = least(last_position, (
             select min(position) - 1 from {schema}.events where position > sent
-                --+ and coalesce(relay = $1, true)
+                and coalesce(relay = $1, true)
         ))
     from {schema}.numbering
     where name = $1 and (owner = $2 or owner is null or lease_until < statement_timestamp())
-    returning sent
-        --+ , set_aside, case when failed_position = sent + 1 then failures else 0 end as failures
-    ";
+    returning sent, set_aside,
+        case when failed_position = sent + 1 then failures else 0 end as failures";
 
 const RENEW: &str = "
     update {schema}.relays set lease_until = statement_timestamp() + make_interval(secs => $3)
     where name = $1 and owner = $2";
 
 const RELEASE: &str = "
-    update {schema}.relays set owner = null, last_error = coalesce($3, last_error)
-        --+ , failed_position = coalesce($4, failed_position), failures = case
-        --+     when $4 is null then failures when $4 = failed_position then failures + 1 else 1
-        --+ end
+    update {schema}.relays set owner = null, last_error = coalesce($3, last_error),
+        failed_position = coalesce($4, failed_position), failures = case
+            when $4 is null then failures when $4 = failed_position then failures + 1 else 1
+        end
     where name = $1 and owner = $2";
 
 const LAST_POSITION: &str = "select last_position from {schema}.numbering";
@@ -345,10 +335,10 @@ const NUMBER: &str = "
         returning *
     ), numbered as (
         insert into {schema}.events (
-            position, published_at, expires_at, topic, key, payload --+ , origin
+            position, published_at, expires_at, topic, key, payload, origin
         )
         select $1 + row_number() over (order by id), published_at,
-            statement_timestamp() + make_interval(secs => $4), topic, key, payload --+ , id
+            statement_timestamp() + make_interval(secs => $4), topic, key, payload, id
         from taken
     )
     update {schema}.numbering set last_position = $1 + (select count(*) from taken)
@@ -356,13 +346,11 @@ const NUMBER: &str = "
 
 /// Has the same limits as [`NUMBER`]. A requeued event is only read by the relay that it names.
 const READ: &str = "
-    select position, topic, key, payload, published_at,
-        coalesce( --+ origin,
-            -position) as origin
+    select position, topic, key, payload, published_at, coalesce(origin, -position) as origin
     from (
         select *, row_number() over w as number, sum(octet_length(payload)) over w as total
         from (
-            select * from {schema}.events where position > $1 --+ and coalesce(relay = $4, true)
+            select * from {schema}.events where position > $1 and coalesce(relay = $4, true)
             order by position limit $2
         ) next
         window w as (order by position rows unbounded preceding)
@@ -371,7 +359,7 @@ const READ: &str = "
 
 const PEEK: &str = "
     select last_position, (select min(id) from {schema}.outbox) is not null
-        --+ or exists (select from {schema}.set_aside_events
-        --+     where command is not null and relay in (select name from {schema}.relays))
+        or exists (select from {schema}.set_aside_events
+            where command is not null and relay in (select name from {schema}.relays))
         as has_new
     from {schema}.numbering";

@@ -201,18 +201,18 @@ const WRITE: &str = "
         is_suspect, is_parked, is_undoing, step, attempts, last_error)
     where q.id between w.id and w.id";
 
-/// SQL after `--*` only takes effect with the migration for workflows; see `Catalog::sql`.
 const FINISH: &str = "
     with queue as (
         delete from {schema}.saga_queue where id = any($1::numeric[])
     ), changes as (
         delete from {schema}.saga_changes where saga = any($1::numeric[])
+    ), signals as (
+        delete from {schema}.saga_signals where saga = any($1::numeric[])
     )
-    --* , signals as (delete from {schema}.saga_signals where saga = any($1::numeric[]))
     update {schema}.sagas s set outcome = w.outcome, output = w.output,
-        --* history = case when s.key is not null then (
-        --*     select coalesce(string_agg(change, '' order by position), '') || w.last_changes
-        --*     from {schema}.saga_changes where saga = w.id) end,
+        history = case when s.key is not null then (
+            select coalesce(string_agg(change, '' order by position), '') || w.last_changes
+            from {schema}.saga_changes where saga = w.id) end,
         expires_at = statement_timestamp() + make_interval(secs => $4)
     from unnest($1::numeric[], $2, $3, $5) w (id, outcome, output, last_changes)
     where s.id between w.id and w.id";

@@ -3,8 +3,6 @@
 //! A saga can be claimed once its `run_at` has passed. A claim sets `owner`, increments the fencing
 //! token, and moves `run_at` to the end of the lease. The sagas of a dead replica thus become due
 //! again by themselves. The history of a saga is a list of *changes* in `saga_changes`.
-//!
-//! SQL after `--*` only takes effect with the migration for workflows; see `Catalog::sql`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -250,17 +248,13 @@ const CLAIM: &str = "
 /// gaps.
 const LOAD: &str = "
     select id::text, owner, token, definition, encoded_attempts, input, age, salt,
-        date_part('epoch', statement_timestamp()) as wall,
-        0::bigint --* + signal_count
-            as signal_count,
-        false
-            --+ or exists (select from {schema}.lineage l
-            --+     where l.xmin::text::bigint <> written_by % 4294967296
-            --+         or submitted_at < began_at
-            --+         and token < (extract(epoch from began_at) * 1000000)::bigint)
-            as is_restored,
-        false --+ or not exists (select from {schema}.lineage)
-            as lacks_lineage,
+        date_part('epoch', statement_timestamp()) as wall, signal_count,
+        exists (select from {schema}.lineage l
+            where l.xmin::text::bigint <> written_by % 4294967296
+                or submitted_at < began_at
+                and token < (extract(epoch from began_at) * 1000000)::bigint
+        ) as is_restored,
+        not exists (select from {schema}.lineage) as lacks_lineage,
         coalesce(c.changes, '{}') as changes,
         c.count = change_count and coalesce(c.last + 1, 0) = change_count as is_complete
     from {schema}.saga_queue q left join lateral (
@@ -276,9 +270,7 @@ const LOAD: &str = "
 
 const LOCK: &str = "
     select id::text, token, change_count,
-        date_part('epoch', statement_timestamp()) as wall,
-        0::bigint --* + signal_count
-            as signal_count
+        date_part('epoch', statement_timestamp()) as wall, signal_count
     from {schema}.saga_queue
     where id = any($1::numeric[]) and owner = $2 for no key update skip locked";
 

@@ -21,8 +21,7 @@ impl Sagas {
     /// any replica may run it. A retry with the same name and input has no effect.
     ///
     /// The [idempotency keys](super::Task::key) of its steps include a random salt. `id` may
-    /// therefore come from a sequence, even though a restore can reuse such ids. Replicas of
-    /// release 0.1.1 can neither run the saga nor execute commands for it.
+    /// therefore come from a sequence, even though a restore can reuse such ids.
     ///
     /// # Errors
     ///
@@ -109,8 +108,6 @@ impl Submission<'_> {
 }
 
 /// Converts a definition hash to the form in which salted sagas store it, or back.
-///
-/// Replicas of release 0.1.1 would ignore the salt. Inverting the hash hides these sagas from them.
 pub(super) const fn salted(definition: u128) -> u128 {
     !definition
 }
@@ -120,7 +117,7 @@ pub(super) fn stored_hashes(rules: &Rules) -> Vec<[u8; 16]> {
     rules.hashes().flat_map(|hash| [hash, salted(hash)]).map(u128::to_be_bytes).collect()
 }
 
-/// The salt is in `saga_changes` at position -1, so that it needs no migration.
+/// The salt is in `saga_changes` at position -1.
 const SUBMIT: &str = "
     with new as (
         insert into {schema}.sagas (id, name, input) values ($1::numeric, $2, $3)
