@@ -4,9 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use kafka_protocol::messages::add_raft_voter_request::Listener;
-use kafka_protocol::messages::{
-    AddRaftVoterRequest, ApiVersionsRequest, MetadataRequest, UnregisterBrokerRequest,
-};
+use kafka_protocol::messages::{AddRaftVoterRequest, MetadataRequest, UnregisterBrokerRequest};
 use kafka_protocol::protocol::Request;
 use quorate::{Node, Reason};
 use quorate_systems::{Failure, say};
@@ -40,7 +38,7 @@ pub(crate) async fn join(
         let obstacle = if let Some(identity) = status.identity.or(found) {
             request.voter_id = status.raft.id.0.try_into()?;
             request.cluster_id = Some(text(&format!("{:016x}", identity.0)));
-            match call_if_offered(bootstrap, &request).await {
+            match call(bootstrap, &request).await {
                 Ok(response) => {
                     let message = response.error_message.unwrap_or_default().to_string();
                     match Error::try_from_code(response.error_code) {
@@ -77,7 +75,7 @@ pub(crate) async fn remove(id: i32, bootstrap: &Endpoint) -> Result<(), Failure>
     let mut printed_at = Instant::now();
     let mut failures = 0;
     loop {
-        let progress = match call_if_offered(&brokers[0], &request).await {
+        let progress = match call(&brokers[0], &request).await {
             Ok(response) => {
                 let message = response.error_message.unwrap_or_default().to_string();
                 match Error::try_from_code(response.error_code) {
@@ -117,14 +115,6 @@ pub(crate) async fn remove(id: i32, bootstrap: &Endpoint) -> Result<(), Failure>
     }
     say(format_args!("broker {id:x} is removed"));
     Ok(())
-}
-
-async fn call_if_offered<R: Request>(to: &Endpoint, request: &R) -> Result<R::Response, Failure> {
-    let offered = call(to, &ApiVersionsRequest::default()).await?.api_keys;
-    if !offered.iter().any(|api| api.api_key == R::KEY) {
-        return Err(format!("{to} runs a release whose brokers are fixed: upgrade it").into());
-    }
-    call(to, request).await
 }
 
 async fn call<R: Request>(to: &Endpoint, request: &R) -> Result<R::Response, Failure> {

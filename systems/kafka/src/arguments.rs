@@ -44,10 +44,6 @@ pub(crate) struct Options {
     /// The rack or zone of this broker. The replicas of a partition are spread over racks.
     #[arg(long, value_name = "NAME", requires = "id", value_parser = parse_rack)]
     pub(crate) rack: Option<String>,
-    /// The port at which brokers of 0.1.1 replicate partitions, at this broker's host in --peers.
-    /// Default: a free one.
-    #[arg(long, value_name = "PORT", requires = "id")]
-    pub(crate) replication_port: Option<u16>,
     /// The silence after which the leader of a partition is replaced. Raise it at all brokers for
     /// slow links or disks.
     #[arg(long, value_name = "MS", default_value_t = 2000)]

@@ -94,16 +94,8 @@ impl Broker {
             && matches!(timeout(self.patience(), Box::pin(self.refresh())).await, Ok(Ok(())))
     }
 
-    pub(crate) async fn change_topology(&self, mut change: TopologyChange) -> Result<(), Refusal> {
-        let mut written = self.node.write(Command::Topology(change.clone())).await;
-        if let Err(WriteError::NotUpgraded { .. }) = written
-            && let TopologyChange::CreateTopic { settings, .. } = &mut change
-        {
-            // Beside a broker of 0.1.1, a new topic works as in that release.
-            settings.holds_commits = false;
-            written = self.node.write(Command::Topology(change)).await;
-        }
-        written.map_err(unavailable)??;
+    pub(crate) async fn change_topology(&self, change: TopologyChange) -> Result<(), Refusal> {
+        self.node.write(Command::Topology(change)).await.map_err(unavailable)??;
 
         let local = self.node.read_stale(Duration::MAX, |catalog| Arc::clone(&catalog.topology));
         self.publish(local.await.map_err(unavailable)?);

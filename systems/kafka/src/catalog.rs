@@ -42,7 +42,7 @@ pub(crate) enum Command {
     Group(GroupChange),
     TakeProducerIds,
     Transaction(TransactionChange),
-    /// Does nothing, but is refused while a broker runs 0.1.1.
+    /// Does nothing. No broker writes it, but stored logs have it.
     CheckUpgrade,
     /// The first command of a recovered cluster, with the logs on the disk of its only broker.
     Recover {

@@ -4,11 +4,9 @@ use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
-use quorate::WriteError;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::{Broker, Lookup};
-use crate::catalog::Command;
 use crate::clock::millis;
 use crate::errors::{Error, Result, code_of};
 use crate::partition::Partition;
@@ -17,13 +15,6 @@ pub(super) async fn delete(
     broker: &Broker,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
-    // A leader of 0.1.1 would bring the records back.
-    let upgraded = broker.node.write(Command::CheckUpgrade).await.map(drop);
-    let upgraded = upgraded.map_err(|error| match error {
-        WriteError::NotUpgraded { .. } => Error::UnsupportedVersion,
-        _ => Error::RequestTimedOut,
-    });
-
     let deadline =
         Instant::now() + millis(request.timeout_ms).max(broker.options.failure_timeout());
     let mut lookup = Lookup::new(broker);
@@ -32,7 +23,6 @@ pub(super) async fn delete(
         let mut answers = DeleteRecordsTopicResult::default();
         for wanted in topic.partitions {
             let deleting = timeout_at(deadline, async {
-                upgraded?;
                 let partition = lookup.leader(&topic.name, wanted.partition_index).await?;
                 delete_before(broker, &partition, wanted.offset).await
             });

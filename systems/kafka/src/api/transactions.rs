@@ -249,11 +249,6 @@ async fn write(broker: &Broker, change: TransactionChange) -> Result<Outcome> {
     match broker.node.write(Command::Transaction(change)).await {
         Ok(answer) => Ok(answer?),
         Err(WriteError::TooLarge { .. }) => Err(Error::InvalidCommitOffsetSize),
-        Err(error @ WriteError::NotUpgraded { .. }) => {
-            broker.report(format_args!("a transaction was refused: {error}"));
-            // Clients give up at this error. They would repeat most others until their timeout.
-            Err(Error::TransactionalIdAuthorizationFailed)
-        }
         // The change may have been applied, so the error must be one that clients retry.
         Err(_) => Err(Error::NotCoordinator),
     }

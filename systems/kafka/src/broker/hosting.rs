@@ -38,11 +38,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
             }
             peers.clone_from(&topology.brokers);
             for (id, addresses) in &peers {
-                broker.part.set_former_peer(
-                    broker.network.transport(),
-                    *id,
-                    &addresses.replication,
-                );
+                broker.part.set_peer(broker.network.transport(), *id, &addresses.replication);
             }
         }
 

@@ -57,7 +57,7 @@ impl Starting {
         recovery::check_finished(&data)?;
 
         let catalog = catalog_config(site.config.clone());
-        let host = start_broker_host(&site, &catalog, &options).await?;
+        let host = start_host(site.host_config(&catalog)).await?;
 
         // The partitions come first, because without them `quorate add` would change only Raft.
         let serving = Arc::default();
@@ -206,8 +206,7 @@ impl Starting {
                 broker.report(format_args!("--take-over: no such replica of {topic} is here"));
             }
         }
-        let port = broker.network.transport().local_address().port();
-        let replication = Endpoint { host: self.peer.host.clone(), port }.to_string();
+        let replication = self.peer.to_string();
         let rack = self.options.rack.clone();
         let addresses = Addresses { clients: self.endpoint.clone(), replication, rack };
         self.tasks.spawn(tick(Arc::clone(broker)));
@@ -227,21 +226,6 @@ impl Starting {
             accept(listener, |stream| wire::serve(Arc::clone(&broker), stream)).await;
         });
     }
-}
-
-/// Brokers of 0.1.1 replicate partitions on a port of their own, so the host opens that one too.
-async fn start_broker_host(
-    site: &Site,
-    catalog: &Config,
-    options: &Options,
-) -> Result<Host, Failure> {
-    let mut replication_address = site.peer_address()?;
-    replication_address.set_port(options.replication_port.unwrap_or(0));
-
-    let mut config = site.host_config(catalog);
-    let partitions = config.parts.entry(PARTITIONS.to_owned()).or_default();
-    partitions.former_listen = Some(replication_address.to_string());
-    start_host(config).await
 }
 
 /// Turns the configuration of a site into that of its node.
@@ -308,28 +292,22 @@ async fn follow_topology(broker: Arc<Broker>) {
 
 /// Never ends, because a late registration of a former run may replace the present one.
 async fn stay_registered(broker: Arc<Broker>, addresses: Addresses) {
-    let register = async |addresses: &Addresses| {
-        let change = TopologyChange::Register { broker: broker.id, addresses: addresses.clone() };
-        broker.change_topology(change).await
-    };
     let is_due = |topology: &Topology| {
         topology.brokers.get(&broker.id) != Some(&addresses)
             && topology.phase(broker.id) != Some(Phase::Removed)
     };
+    // Each start registers, even with the same addresses, because that marks the broker as up.
+    let mut has_registered = false;
     loop {
-        broker.wait_until(is_due).await;
-        let outcome = register(&addresses).await;
-        if outcome.is_err() && !is_reachable(&broker.topology(), broker.id, &addresses) {
-            // Beside a broker of 0.1.1, the rack must wait, but the addresses cannot.
-            _ = register(&Addresses { rack: None, ..addresses.clone() }).await;
+        if has_registered {
+            broker.wait_until(is_due).await;
+        }
+        let change = TopologyChange::Register { broker: broker.id, addresses: addresses.clone() };
+        if broker.change_topology(change).await.is_ok() {
+            has_registered = true;
         }
         broker.next_tick().await;
     }
-}
-
-fn is_reachable(topology: &Topology, id: NodeId, own: &Addresses) -> bool {
-    let known = topology.brokers.get(&id);
-    known.is_some_and(|known| known.clients == own.clients && known.replication == own.replication)
 }
 
 /// Clients keep their first metadata for minutes, so it should name all brokers.
@@ -337,7 +315,8 @@ async fn wait_for_registrations(broker: &Broker, own: &Addresses) {
     let members = broker.members();
     let waiting = broker.wait_until(|topology| {
         let is_known = |id| topology.brokers.contains_key(id) || topology.down.contains(id);
-        is_reachable(topology, broker.id, own) && members.iter().all(is_known)
+        let is_registered = topology.brokers.get(&broker.id) == Some(own);
+        is_registered && topology.is_up(broker.id) && members.iter().all(is_known)
     });
     _ = timeout(broker.options.settling_time(), waiting).await;
 }

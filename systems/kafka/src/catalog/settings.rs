@@ -11,8 +11,8 @@ use crate::errors::{Error, Refusal};
 
 /// A retention of -1 has no limit.
 ///
-/// Fields that 0.1.1 lacks are not stored while they have their defaults, so that a broker of that
-/// release blocks only the topics that use them. These defaults are part of the stored format.
+/// The last three fields are not stored while they have their defaults, so these defaults are part
+/// of the stored format.
 #[derive(Clone, Copy, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Settings {
     pub(crate) retention_bytes: i64,
@@ -20,7 +20,7 @@ pub(crate) struct Settings {
     pub(crate) segment_bytes: u32,
     pub(crate) min_in_sync: usize,
     pub(crate) max_batch_bytes: usize,
-    /// Whether the high-water mark waits for `min_in_sync` copies. Topics of 0.1.1 lack the field.
+    /// Whether the high-water mark waits for `min_in_sync` copies. Stored topics may lack it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) holds_commits: bool,
     #[serde(default, skip_serializing_if = "is_default")]

@@ -61,6 +61,7 @@ pub(crate) struct Log {
 #[derive(Clone, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Addresses {
     pub(crate) clients: Endpoint,
+    /// The address at which the other brokers dial this one.
     pub(crate) replication: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rack: Option<String>,

@@ -101,7 +101,7 @@ impl Transactions {
         self.pending.contains_key(&serial)
     }
 
-    /// Snapshots omit an unused state, so that brokers of 0.1.1 can read them.
+    /// Snapshots omit an unused state.
     pub(super) fn is_unused(&self) -> bool {
         self.coordinator == Coordinator::default()
     }

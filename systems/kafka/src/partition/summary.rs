@@ -5,7 +5,7 @@
 //!     serial u64 | producer u64 | epoch u16 | index u64 | offset i64 | total bytes u64
 //! ```
 //!
-//! The fields after the table are left out while they are all 0, as in release 0.1.1.
+//! The fields after the table are left out while they are all 0.
 
 use std::collections::BTreeMap;
 

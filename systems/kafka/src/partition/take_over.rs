@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::future::pending;
 
-use quorate::WriteError;
 use tokio::sync::watch::Receiver;
 
 use super::{Partition, View};
@@ -52,27 +51,23 @@ async fn lower_offsets(broker: &Broker, partition: &Partition, view: &View) -> R
         names.cloned().collect::<BTreeSet<_>>()
     });
     let groups = reading.await.map_err(unavailable)?;
-    // Release 0.1.1 cannot read the command, so it is written only if it changes something.
+    // The command would change nothing.
     if groups.is_empty() && !broker.topology().take_overs.contains(&log) {
         return Ok(());
     }
 
     let command = Command::FinishTakeOver { log, generation: view.generation, end };
-    let remedy = match broker.node.write(command).await {
-        // Each election by 0.1.1 counts as a take-over, so waiting would stall a rolling upgrade.
-        Err(WriteError::NotUpgraded { .. }) => "reset it by hand, because a broker runs 0.1.1",
-        written => {
-            written.map_err(unavailable)??;
-            "its offset is lowered, but a consumer that still runs must seek there"
-        }
-    };
+    broker.node.write(command).await.map_err(unavailable)??;
 
     for group in groups {
         let log = &partition.log;
-        broker.report(format_args!("{log}: the group {group:?} was past the end, {end}: {remedy}"));
+        broker
+            .report(format_args!("{log}: the group {group:?} was past the end, {end}: {LOWERED}"));
     }
     Ok(())
 }
+
+const LOWERED: &str = "its offset is lowered, but a consumer that still runs must seek there";
 
 const WAITING: &str =
     "the take-over waits for the catalog, which needs a majority, and room on this disk";
