@@ -179,8 +179,11 @@ mod tests {
             b"\x02f\x17\x00\x00\x00",
             b"\x02\x01\x00",
         ];
-        assert_eq!(table().encode(), stored.concat());
-        assert_eq!(Table::decode(&stored.concat()).unwrap(), table());
+        let version_1 = stored.concat();
+        let version_2 = [b"\x02", &version_1[1..]].concat();
+        assert_eq!(table().encode(), version_2);
+        assert_eq!(Table::decode(&version_1).unwrap(), table());
+        assert_eq!(Table::decode(&version_2).unwrap(), table());
     }
 
     #[test]
@@ -201,11 +204,11 @@ mod tests {
     }
 
     #[test]
-    fn a_definition_with_an_index_has_the_second_version() {
+    fn a_definition_with_an_index_keeps_its_bytes() {
         let mut table = table();
-        let first_version = table.encode();
+        let without_index = table.encode();
         table.add_index(index(IndexKind::Unique)).unwrap();
-        let stored = [b"\x02", &first_version[1..], b"\x01\x08\x02i\x01\x02\x03\x05"].concat();
+        let stored = [b"\x02", &without_index[1..], b"\x01\x08\x02i\x01\x02\x03\x05"].concat();
         assert_eq!(table.encode(), stored);
         assert_eq!(Table::decode(&stored).unwrap(), table);
 
@@ -215,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn serial_columns_and_later_types_have_the_second_version() {
+    fn serial_columns_and_later_types_keep_their_bytes() {
         let numeric = DataType::Numeric(crate::value::Precision::new(3, 1));
         let mut table = with_one_type(numeric);
         table.columns.pop();
@@ -281,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn both_sides_of_a_foreign_key_have_the_second_version() {
+    fn both_sides_of_a_foreign_key_keep_their_bytes() {
         let body = &table().encode()[1..];
         let parent = Table { children: vec!["c".to_owned()], ..table() };
         let key = ForeignKey {

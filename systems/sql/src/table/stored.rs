@@ -13,15 +13,13 @@
 //!             4  name                                    a table that refers to this one
 //! ```
 //!
-//! Version 1 has no additions and fewer types, and is written whenever it suffices. Release 0.1.1
-//! reads no other version, so during a rolling upgrade it refuses exactly the tables that it could
-//! not maintain.
+//! Definitions are written in version 2. Stored ones may have version 1, which has no additions.
 
 use super::varint::{put_text, put_varint, take_text, take_varint};
 use super::{ForeignKey, Index, IndexKind, Table};
 use crate::error::{Error, Result};
 use crate::sql::ColumnDefinition;
-use crate::value::{Category, DataType};
+use crate::value::DataType;
 
 impl Table {
     pub(crate) fn decode(mut input: &[u8]) -> Result<Self> {
@@ -30,10 +28,7 @@ impl Table {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let additions = self.encode_additions();
-        let has_version_1_types =
-            self.columns.iter().all(|column| is_version_1_type(column.data_type));
-        let mut output = vec![if additions.is_empty() && has_version_1_types { 1 } else { 2 }];
+        let mut output = vec![VERSION];
         put_varint(&mut output, self.id.into());
         put_text(&mut output, Some(&self.name));
         put_varint(&mut output, self.columns.len() as u128);
@@ -45,7 +40,7 @@ impl Table {
             put_text(&mut output, column.default.as_deref());
         }
         put_positions(&mut output, &self.key);
-        output.extend(additions);
+        output.extend(self.encode_additions());
         output
     }
 
@@ -79,7 +74,7 @@ impl Table {
     }
 
     fn take(input: &mut &[u8]) -> Option<Self> {
-        let version = take_varint::<u8>(input).filter(|version| [1, 2].contains(version))?;
+        let version = take_varint::<u8>(input).filter(|version| (1..=VERSION).contains(version))?;
         let id = take_varint(input)?;
         let name = take_name(input)?;
         let mut table = Self { id, name, ..Self::default() };
@@ -132,13 +127,6 @@ impl Table {
     }
 }
 
-/// Returns whether a column of version 1 may have this type.
-fn is_version_1_type(data_type: DataType) -> bool {
-    data_type.is_integer()
-        || data_type.category() == Category::String
-        || [DataType::Bool, DataType::Timestamp, DataType::Timestamptz].contains(&data_type)
-}
-
 fn put_positions(output: &mut Vec<u8>, positions: &[usize]) {
     put_varint(output, positions.len() as u128);
     for position in positions {
@@ -154,6 +142,8 @@ fn take_positions(input: &mut &[u8], width: usize) -> Option<Vec<usize>> {
 fn take_name(input: &mut &[u8]) -> Option<String> {
     take_text(input)?.map(str::to_owned)
 }
+
+const VERSION: u8 = 2;
 
 const INDEX: u8 = 1;
 const SEQUENCE: u8 = 2;
