@@ -125,7 +125,7 @@ fn check_gates(list: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// If one of these flags is set, all variables are ignored, as in release 0.1.1.
+/// If one of these flags is set, all variables are ignored.
 const OWN_PLACEMENT: [&str; 5] = ["id", "nodes", "listen", "data", "demo"];
 
 /// The flags of the parser that a variable may set.
