@@ -4,6 +4,8 @@
 mod services;
 #[path = "../../transactions/tests/workflows/stories.rs"]
 mod stories;
+#[path = "../../transactions/tests/workflows/values.rs"]
+mod values;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;

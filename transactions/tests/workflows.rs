@@ -5,6 +5,7 @@ mod functions;
 mod log;
 mod services;
 mod stories;
+mod values;
 
 use std::sync::mpsc;
 use std::time::Duration;
