@@ -80,9 +80,6 @@ pub(crate) struct Options {
     /// Replaces a node although it has the last copy of some rows.
     #[arg(long, requires = "replace")]
     pub(crate) accept_data_loss: bool,
-    /// Has no effect: nodes exchange their rows on the port in --peers.
-    #[arg(long, value_name = "PORT", requires = "id", hide = true)]
-    pub(crate) forward_port: Option<u16>,
     /// The time in which the replicas of a partition must answer. Raise it at all nodes for slow
     /// links or disks.
     #[arg(long = "request-timeout-ms", value_name = "MS", default_value = "2000")]

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures::future::{join_all, select_all, try_join_all};
 use quorate_systems::{Failure, Interrupt, Layout, Spread, System, say};
 use tokio::time::sleep;
-use tracing::warn;
 
 use crate::consensus::{raft_config, recover};
 use crate::directory::CATALOG;
@@ -37,10 +36,6 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
     }
     if arguments.common.peers.len() > NODES_MAX {
         return Err(format!("--peers may name at most {NODES_MAX} nodes").into());
-    }
-
-    if options.forward_port.is_some() {
-        warn!("--forward-port has no effect: nodes exchange their rows on the port in --peers");
     }
 
     let mut layout = Layout::open(&arguments.common, SYSTEM)?;

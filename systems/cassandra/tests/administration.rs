@@ -21,8 +21,7 @@ async fn an_administrator_removes_running_and_dead_nodes_without_losing_rows() {
     assert_like(first.remove(3).await.unwrap_err(), "ks has 3 replicas .. ALTER KEYSPACE");
     assert_like(first.remove(9).await.unwrap_err(), "n9 is no member");
 
-    cassandra.join(4, 2, &["--forward-port", "1"]).unwrap();
-    cassandra.wait_for_report(4, "--forward-port has no effect").await;
+    cassandra.join(4, 2, &[]).unwrap();
     cassandra.wait_until_whole().await;
     assert_like(first.add(&cassandra.cluster, 4).await.unwrap_err(), "--seed");
 
