@@ -74,7 +74,7 @@ fn before_a_merge() -> Vec<Step> {
         Step::new("xtask test --examples"),
         Step::new(format!("test {SYSTEMS} --no-run")).in_background(),
         Step::new("xtask compat stored"),
-        Step::new(format!("test {SYSTEMS}")),
+        Step::new(format!("test {SYSTEMS} -- --skip opens_stored_directories")),
         Step::new(format!("clippy {SYSTEMS} --all-targets -- -D warnings")).in_background(),
     ]
 }

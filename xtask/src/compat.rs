@@ -95,7 +95,10 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
     for part in parts {
         match part {
             Part::Api => api::check(&builder, &report)?,
-            Part::Stored => stored::check(&builder, &report)?,
+            Part::Stored => {
+                stored::check(&builder, &report)?;
+                systems::open_stored(&builder, &report);
+            }
             Part::Accidents => accidents::check(&builder, &report)?,
             Part::Examples => examples::check(&builder, &report),
             Part::Mixed => mixed::check(&builder, &report),

@@ -128,6 +128,7 @@ pub(crate) struct Ring;
 impl Subject for Ring {
     const PROGRAM: &str = PROGRAM;
     const PACKAGE: &str = env!("CARGO_MANIFEST_DIR");
+    const FIRST_PORT: u16 = 32_000;
     // The scans of 0.1.1 were not in token order.
     const KEEPS_ORDER: bool = false;
 
@@ -153,6 +154,12 @@ impl Subject for Ring {
             "UPDATE ks.t SET v = null, w = 'new' WHERE k = 100 AND c = 1",
             "DELETE FROM ks.t WHERE k = 100 AND c = 2",
             "DELETE FROM ks.t WHERE k = 101",
+            "CREATE TABLE IF NOT EXISTS ks.sets (k int PRIMARY KEY, m map<text, int>, s set<int>)",
+            "INSERT INTO ks.sets (k, m, s) VALUES (1, {'a': 1}, {2, 3}) IF NOT EXISTS",
+            "BEGIN BATCH UPDATE ks.sets SET s = {4} WHERE k = 2; \
+             UPDATE ks.sets SET m = {'b': 5} WHERE k = 3; APPLY BATCH",
+            "CREATE TABLE IF NOT EXISTS ks.counts (k int PRIMARY KEY, n counter)",
+            "UPDATE ks.counts SET n = n + 7 WHERE k = 1",
         ] {
             run(target, QUORUM, statement).await?;
         }
@@ -161,7 +168,17 @@ impl Subject for Ring {
 
     /// All replicas must answer, so a node that its peers refuse fails the request.
     async fn contents(target: Target<'_>) -> Result<Vec<String>, Failure> {
-        run(target, ALL, "SELECT k, c, v, w, writetime(v), writetime(w) FROM ks.t").await
+        let select = "SELECT k, c, v, w, writetime(v), writetime(w) FROM ks.t";
+        let mut lines = run(target, ALL, select).await?;
+
+        // The directory of 0.1.1 has no further tables.
+        let tables = "SELECT table_name FROM system_schema.tables WHERE keyspace_name = 'ks'";
+        for table in run(target, ONE, tables).await? {
+            if table != "t" {
+                lines.extend(run(target, ALL, &format!("SELECT * FROM ks.{table}")).await?);
+            }
+        }
+        Ok(lines)
     }
 }
 

@@ -35,6 +35,7 @@ pub(crate) struct Etcd;
 impl Subject for Etcd {
     const PROGRAM: &str = crate::kit::PROGRAM;
     const PACKAGE: &str = env!("CARGO_MANIFEST_DIR");
+    const FIRST_PORT: u16 = 32_010;
     const HAS_SNAPSHOTS: bool = true;
 
     async fn create(_: Target<'_>) -> Result<(), Failure> {

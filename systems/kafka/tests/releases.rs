@@ -5,15 +5,17 @@ use std::net::SocketAddr;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{CreateTopicsRequest, OffsetFetchRequest, OffsetFetchResponse};
 use mini_kafka::client::{Connection, call, requests};
-use quorate_systems::Failure;
-use quorate_systems::releases::{self, Release, Subject, Target};
+use quorate_systems::releases::{self, Release, Stored, Subject, Target};
+use quorate_systems::{Failure, Ports};
 
+use crate::clients::{ABORT, COMMIT, COMMITTED, Producer, consume, stable_offset};
 use crate::groups::{GROUP, committing};
-use crate::kit::{TOPIC, batch, new_topic, outcome, text};
+use crate::kit::{Kafka, PATIENT, TOPIC, batch, new_topic, outcome, text};
 
 #[test]
 fn kafka_opens_stored_directories() {
     releases::open_stored::<Brokers>().unwrap();
+    open_transactions();
 }
 
 #[test]
@@ -31,7 +33,54 @@ fn kafka_survives_a_rolling_upgrade() {
 #[test]
 #[ignore = "`cargo xtask compat record` builds the release"]
 fn kafka_records_missing_directories() {
-    releases::record::<Brokers>(&Release::from_environment().unwrap()).unwrap();
+    let release = Release::from_environment().unwrap();
+    releases::record::<Brokers>(&release).unwrap();
+    record_transactions(&release);
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn open_transactions() {
+    let stored = Stored::new(Brokers::PACKAGE, "d9b9b5a3-transactions");
+    let mut kafka = stopped_broker();
+    stored.unpack(&kafka.cluster.directory(1)).unwrap();
+    kafka.restart(1);
+
+    // The successor of the producer aborts its open transaction.
+    Producer::new(&kafka, "worker").await;
+    stable_offset(&kafka).await;
+    let expected = stored.contents().unwrap() + " 5:abort";
+    assert_eq!(consume(&kafka, 0, COMMITTED).await.join(" "), expected);
+}
+
+/// Leaves an aborted transaction, a committed one and an open one.
+#[tokio::main(flavor = "current_thread")]
+async fn record_transactions(release: &Release) {
+    let stored = Stored::new(Brokers::PACKAGE, &format!("{}-transactions", release.commit()));
+    if stored.exists() {
+        return;
+    }
+
+    let mut kafka = stopped_broker();
+    kafka.cluster.set_program(release.program(Brokers::PROGRAM));
+    kafka.restart(1);
+    kafka.create(&[1], &[("retention.ms", "-1")]).await;
+    let mut producer = Producer::new(&kafka, "worker").await;
+    for (value, commits) in [("aborted", ABORT), ("committed", COMMIT)] {
+        producer.send(&kafka, &[value]).await;
+        producer.finish(&kafka, commits).await;
+    }
+    producer.send(&kafka, &["open"]).await;
+
+    let contents = consume(&kafka, 0, COMMITTED).await.join(" ");
+    kafka.cluster.kill(1);
+    stored.pack(&kafka.cluster.directory(1), &contents).unwrap();
+}
+
+fn stopped_broker() -> Kafka {
+    let mut kafka = Kafka::start(0, PATIENT);
+    kafka.cluster.add(1, Ports::reserve(2).unwrap());
+    kafka.brokers = vec![1];
+    kafka
 }
 
 pub(crate) struct Brokers;
@@ -39,6 +88,7 @@ pub(crate) struct Brokers;
 impl Subject for Brokers {
     const PROGRAM: &str = crate::kit::PROGRAM;
     const PACKAGE: &str = env!("CARGO_MANIFEST_DIR");
+    const FIRST_PORT: u16 = 32_020;
 
     async fn create(target: Target<'_>) -> Result<(), Failure> {
         create_topic(target, TOPIC).await

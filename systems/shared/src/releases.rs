@@ -9,6 +9,8 @@ mod stored;
 mod subject;
 mod upgrade;
 
+use std::path::{Path, PathBuf};
+
 pub(crate) use self::load::Load;
 pub use self::release::Release;
 pub use self::stored::Stored;
@@ -31,26 +33,58 @@ pub fn open_stored<S: Subject>() -> Result<(), Failure> {
         cluster.start(1, S::ARGUMENTS)?;
         expect_whole::<S>(&Nodes::of(&cluster, 1), &stored.contents()?)?;
     }
+
+    for stored in Stored::all_stopped(S::PACKAGE) {
+        let mut cluster = at_fixed_ports::<S>(S::PROGRAM.as_ref())?;
+        stored.unpack(&root_of(&cluster))?;
+        cluster.restart_all(S::ARGUMENTS)?;
+        expect_whole::<S>(&Nodes::of(&cluster, 3), &stored.contents()?)?;
+    }
     Ok(())
 }
 
-/// Lets `release` write the directory for [`open_stored`], unless it exists.
-///
-/// The cluster has one node, because some systems would dial the stored addresses of their peers.
+/// Lets `release` write the missing directories for [`open_stored`]: that of a killed node with a
+/// snapshot, and those of three nodes that were stopped cleanly.
 ///
 /// # Errors
 ///
 /// If the released program fails, or the files cannot be written.
 pub fn record<S: Subject>(release: &Release) -> Result<(), Failure> {
-    let stored = Stored::new(S::PACKAGE, release.commit());
-    if stored.exists() {
-        return Ok(());
+    let program = release.program(S::PROGRAM);
+    let killed = Stored::new(S::PACKAGE, release.commit());
+    if !killed.exists() {
+        let mut cluster = Cluster::found(&program, 1, S::ARGUMENTS)?;
+        let contents = populate::<S>(&cluster, 1)?;
+        cluster.kill(1);
+        killed.pack(&cluster.directory(1), &contents)?;
     }
 
-    let mut cluster = Cluster::found(release.program(S::PROGRAM), 1, S::ARGUMENTS)?;
-    let contents = populate::<S>(&cluster, 1)?;
-    cluster.kill(1);
-    stored.pack(&cluster.directory(1), &contents)
+    let stopped = Stored::stopped(S::PACKAGE, release.commit());
+    if !stopped.exists() {
+        let mut cluster = at_fixed_ports::<S>(&program)?;
+        cluster.restart_all(S::ARGUMENTS)?;
+        let contents = populate::<S>(&cluster, 3)?;
+        for id in 1..=3 {
+            if !cluster.stop(id) {
+                return Err(format!("n{id} has not stopped cleanly: {}", cluster.log(id)).into());
+            }
+        }
+        stopped.pack(&root_of(&cluster), &contents)?;
+    }
+    Ok(())
+}
+
+/// Returns three nodes that do not run yet.
+fn at_fixed_ports<S: Subject>(program: &Path) -> Result<Cluster, Failure> {
+    let mut cluster = Cluster::found(program, 0, &[])?;
+    for (id, first) in (1..=3).zip((S::FIRST_PORT..).step_by(3)) {
+        cluster.add(id, Ports::after(first, 2)?);
+    }
+    Ok(cluster)
+}
+
+fn root_of(cluster: &Cluster) -> PathBuf {
+    cluster.directory(1).with_file_name("")
 }
 
 /// Lets three nodes of `release` write, kills them, and opens their directories.
@@ -76,7 +110,8 @@ fn populate<S: Subject>(cluster: &Cluster, count: u64) -> Result<String, Failure
         insist(async || S::write(first, item).await)?;
     }
 
-    if S::HAS_SNAPSHOTS {
+    // The filler makes a directory large, so only a single node gets it.
+    if S::HAS_SNAPSHOTS && count == 1 {
         fill_until_snapshots::<S>(cluster, &nodes)?;
     }
 

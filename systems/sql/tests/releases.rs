@@ -34,6 +34,7 @@ struct Sql;
 impl Subject for Sql {
     const PROGRAM: &str = crate::kit::PROGRAM;
     const PACKAGE: &str = env!("CARGO_MANIFEST_DIR");
+    const FIRST_PORT: u16 = 32_030;
     /// Ranges are so small that the items split them.
     const ARGUMENTS: &[&str] = &["--max-range-bytes", "4000"];
 
@@ -61,9 +62,16 @@ impl Subject for Sql {
             "BEGIN; INSERT INTO others (a, b) VALUES ('rolled back', 4); ROLLBACK",
             "CREATE TABLE IF NOT EXISTS dropped (id int PRIMARY KEY)",
             "DROP TABLE dropped",
+            &format!("CREATE TABLE newer {NEWER}"),
+            "CREATE UNIQUE INDEX ON newer (name)",
+            "INSERT INTO newer (item, name, price, ratio, at) VALUES \
+             (1, 'tea', 2.50, 0.25, '2020-01-02 03:04:05'), (2, 'rice', -10.01, null, null)",
+            "CREATE DATABASE created",
         ] {
             query(target, statement).await?;
         }
+        let mut created = Connection::open_database(target.address, "created").await?;
+        created.query("CREATE TABLE elsewhere (id int PRIMARY KEY)").await?;
         Ok(())
     }
 
@@ -72,9 +80,23 @@ impl Subject for Sql {
         for statement in ["SHOW TABLES", "SELECT * FROM items ORDER BY id"] {
             contents.extend(lines(&query(target, statement).await?));
         }
-        // Release 0.1.1 ignored the name of the database, so each name must reach its tables.
-        let mut other = Connection::open_database(target.address, "never_created").await?;
-        contents.extend(lines(&other.query("SELECT * FROM others ORDER BY a, b").await?));
+
+        let others = "SELECT * FROM others ORDER BY a, b";
+        if contents.iter().any(|line| line.starts_with("newer|")) {
+            for statement in [
+                others,
+                "SELECT * FROM newer ORDER BY id",
+                "SELECT id, price FROM newer WHERE name = 'rice'",
+            ] {
+                contents.extend(lines(&query(target, statement).await?));
+            }
+            let mut created = Connection::open_database(target.address, "created").await?;
+            contents.extend(lines(&created.query("SHOW TABLES").await?));
+        } else {
+            // Release 0.1.1 ignored the name of the database, so each name must reach its tables.
+            let mut other = Connection::open_database(target.address, "never_created").await?;
+            contents.extend(lines(&other.query(others).await?));
+        }
         Ok(contents)
     }
 }
@@ -84,3 +106,7 @@ pub(crate) async fn query(target: Target<'_>, text: &str) -> Result<Answer, Fail
 }
 
 const OTHERS: &str = "(a text, b bigint, c boolean, d int NOT NULL DEFAULT 7, PRIMARY KEY (a, b))";
+
+/// A table with the kinds of columns that 0.1.1 lacks.
+const NEWER: &str = "(id serial PRIMARY KEY, item int REFERENCES items, name text, \
+                     price numeric(6, 2), ratio real, at timestamp)";

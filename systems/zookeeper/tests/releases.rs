@@ -35,6 +35,7 @@ pub(crate) struct Ensemble;
 impl Subject for Ensemble {
     const PROGRAM: &str = crate::kit::PROGRAM;
     const PACKAGE: &str = env!("CARGO_MANIFEST_DIR");
+    const FIRST_PORT: u16 = 32_040;
     const HAS_SNAPSHOTS: bool = true;
 
     async fn create(target: Target<'_>) -> Result<(), Failure> {

@@ -10,7 +10,15 @@ pub(crate) trait Adapter: Sized + 'static {
     async fn start(arguments: &Arguments) -> Result<Self>;
 
     /// Sets a key, or deletes it for `None`. Returns once the loss of one node cannot undo it.
-    async fn write(&self, key: &str, value: Option<&str>) -> Result;
+    async fn write(&self, _key: &str, _value: Option<&str>) -> Result {
+        Err("this entry point has no keys".into())
+    }
+
+    /// Takes the place of `write` in an entry point without keys: finishes the work that the
+    /// recorder has left open, and checks its results.
+    async fn resume(&self) -> Result {
+        Err("this entry point has keys".into())
+    }
 
     /// Returns everything that this node has.
     async fn contents(&self) -> Result<Contents>;
@@ -30,22 +38,6 @@ pub(crate) trait Adapter: Sized + 'static {
 pub(crate) type Contents = BTreeMap<String, String>;
 
 pub(crate) type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-/// Awaits `on` with the host and the name of the part if this process has a host, and else `alone`.
-/// The releases never compile `on`.
-macro_rules! start_handle {
-    ($alone:expr, |$host:ident, $name:ident| $on:expr) => {{
-        #[cfg(feature = "unreleased")]
-        let started = match ($crate::host::running(), $crate::host::PART) {
-            (Some($host), $name) => $on.await,
-            (None, _) => $alone.await,
-        };
-        #[cfg(not(feature = "unreleased"))]
-        let started = $alone.await;
-        started
-    }};
-}
-pub(crate) use start_handle;
 
 /// Answers `report` with what an operator sees: why the node has stopped, or else its status.
 pub(crate) async fn report<S: Display, E: Display>(
@@ -73,3 +65,7 @@ pub(crate) const FILLER_KEY: &str = "filler";
 
 /// Half of the usual limit for a command.
 pub(crate) const FILLER_BYTES: usize = 512 << 10;
+
+/// The result of a step names its program, which shows a finished step that runs again.
+pub(crate) const WRITER: &str = if cfg!(feature = "released") { RELEASE } else { "today" };
+pub(crate) const RELEASE: &str = "the release";

@@ -4,21 +4,26 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Parser;
-use quorate::NodeId;
+use quorate::{Host, NodeId};
+use quorate_consensus::hosted;
 
 use crate::adapter::Result;
 
-#[derive(Debug, Parser)]
+#[derive(Clone, Debug, Parser)]
 pub(crate) struct Arguments {
-    pub(crate) entry_point: String,
+    /// Several entry points need a host. Their parts have their names.
+    #[arg(value_delimiter = ',', num_args = 1, required = true)]
+    pub(crate) entry_points: Vec<String>,
+    #[arg(skip = "table")]
+    pub(crate) part_name: String,
     #[arg(long)]
     id: u64,
     #[arg(long, value_delimiter = ',', value_parser = parse_peer)]
     peers: Vec<(NodeId, String)>,
     #[arg(long, value_delimiter = ',')]
-    founders: Vec<u64>,
+    pub(crate) founders: Vec<u64>,
     #[arg(long, conflicts_with = "founders")]
-    joins: bool,
+    pub(crate) joins: bool,
     /// The address of the line protocol.
     #[arg(long)]
     pub(crate) client: String,
@@ -32,7 +37,6 @@ pub(crate) struct Arguments {
     #[arg(long)]
     pub(crate) recover: bool,
     /// Calls `restore` with this file before the start.
-    #[cfg(not(feature = "only-0-1-0"))]
     #[arg(long)]
     pub(crate) restore: Option<String>,
     /// Turns `creates_directory` off.
@@ -41,6 +45,12 @@ pub(crate) struct Arguments {
     /// Runs the entry point as a part. `peers` and `data` are then those of its host.
     #[arg(long)]
     pub(crate) on_host: bool,
+    /// Makes the first entry point the `main_part` of the host.
+    #[arg(long)]
+    pub(crate) main_part: bool,
+    /// Ends after the restore, and starts nothing.
+    #[arg(long)]
+    pub(crate) only_restore: bool,
     /// Sets the field of this name in the settings of the host.
     #[arg(long)]
     pub(crate) bootstrap: bool,
@@ -61,11 +71,23 @@ impl Arguments {
         self.peers.iter().cloned().collect()
     }
 
+    /// Returns the host and the name of the part, unless the entry point runs standalone.
+    pub(crate) fn part(&self) -> Option<(&'static Host, &str)> {
+        Some((crate::host::running()?, &self.part_name))
+    }
+
+    /// Returns the settings of a hosted core.
+    pub(crate) fn core_config(&self) -> hosted::Config {
+        let mut config = hosted::Config::new(self.node(), &self.data, self.peers());
+        config.accept_lost_records = self.accept_lost_records;
+        config.creates_directory = !self.needs_directory;
+        config
+    }
+
     /// Returns the settings of an entry point that runs Raft.
     pub(crate) fn raft_config(&self) -> quorate::Config {
         let mut config = quorate::Config::new(self.node(), &self.data, self.peers());
         config.founders = self.founders.iter().copied().map(NodeId).collect();
-        #[cfg(feature = "unreleased")]
         if self.needs_directory {
             config.creates_directory = false;
         }

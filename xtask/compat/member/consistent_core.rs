@@ -5,21 +5,21 @@ use std::cmp::Ordering;
 use quorate_coordination::{Compare, ConsistentCore, Lock, Txn};
 use tokio::sync::Mutex;
 
-use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result, start_handle};
+use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result};
 use crate::arguments::Arguments;
 use crate::raft;
 
 pub(crate) struct Keys {
-    core: ConsistentCore,
+    pub(crate) core: ConsistentCore,
     held: Mutex<Option<Lock>>,
 }
 
 impl Adapter for Keys {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        let config = arguments.raft_config();
-        let core = start_handle!(ConsistentCore::start(config), |host, name| ConsistentCore::on(
-            host, name
-        ))?;
+        let core = match arguments.part() {
+            Some((host, name)) => ConsistentCore::on(host, name).await?,
+            None => ConsistentCore::start(arguments.raft_config()).await?,
+        };
         Ok(Self { core, held: Mutex::new(None) })
     }
 
@@ -77,7 +77,7 @@ impl Adapter for Keys {
                 lock.unlock().await?;
                 Ok(String::new())
             }
-            _ => raft::answer_with_backups!(self.core.node(), words),
+            _ => raft::answer!(self.core.node(), words),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Runs the entry point as a part of a host, which no release has.
+//! Runs the entry point as a part of a host.
 
 use std::fs::{self, File};
 use std::sync::OnceLock;
@@ -10,9 +10,19 @@ use crate::arguments::Arguments;
 
 /// Starts the host of this process, after a recovery or a restore if the arguments ask for one.
 pub(crate) async fn start(arguments: &Arguments) -> Result {
-    let mut config = HostConfig::new(arguments.node(), &arguments.data, arguments.peers());
-    config.bootstrap = arguments.bootstrap;
-    let part = config.parts.entry(PART.to_owned()).or_default();
+    let mut peers = arguments.peers();
+    peers.retain(|peer, _| arguments.joins || arguments.founders.contains(&peer.0));
+    let mut config = HostConfig::new(arguments.node(), &arguments.data, peers);
+    config.bootstrap = arguments.bootstrap && !arguments.joins;
+    if arguments.main_part {
+        config.main_part = Some(arguments.entry_points[0].clone());
+    }
+
+    let name = match &arguments.entry_points[..] {
+        [first, _, ..] => first,
+        _ => &arguments.part_name,
+    };
+    let part = config.parts.entry(name.clone()).or_default();
     part.accept_lost_records = arguments.accept_lost_records;
     part.data.clone_from(&arguments.part_data);
     part.former_peers = arguments.former_peers.iter().cloned().collect();
@@ -22,6 +32,9 @@ pub(crate) async fn start(arguments: &Arguments) -> Result {
     }
     if let Some(backup) = &arguments.restore {
         Host::builder(config.clone()).restore(File::open(backup)?, &[])?;
+    }
+    if arguments.only_restore {
+        return Ok(());
     }
     HOST.set(Host::start(config).await?).map_err(|_| "a host runs already".into())
 }
@@ -40,10 +53,9 @@ pub(crate) async fn answer(words: &[&str]) -> Result<Option<String>> {
             fs::write(path.join(" "), backup)?;
             Ok(Some(String::new()))
         }
+        (Some(host), ["add", id, address]) => Ok(Some(host.add(id.parse()?, address).await?)),
         _ => Ok(None),
     }
 }
 
 static HOST: OnceLock<Host> = OnceLock::new();
-
-pub(crate) const PART: &str = "table";

@@ -1,19 +1,36 @@
 //! Runs one member of a cluster of any entry point, behind one line protocol.
 //!
-//! `cargo xtask compat` builds this source with the crates of each release, and with today's. The
-//! stored directories in `xtask/compat/stored` contain its types, so never change their fields.
+//! The directories in `xtask/compat/stored` contain the types of this program, so never change
+//! their fields. The contents that were recorded with them have its words.
 
 mod adapter;
 mod arguments;
+mod bucket;
 mod consistent_core;
-#[cfg(feature = "unreleased")]
+mod database;
 mod host;
-#[cfg(not(feature = "only-0-1-0"))]
-mod newer;
+mod nested;
 mod node;
+mod on_disk;
+mod participant;
+mod pool;
 mod raft;
+mod raft_store;
+// `cargo xtask compat record` adds this feature to the copy that it builds with released crates.
+#[cfg(feature = "released")]
+mod recorder;
+mod register;
+mod replica;
+mod replicated;
+mod sagas;
 mod server;
+mod shards;
+mod store;
 mod table;
+mod wal;
+mod work_queue;
+mod workflows;
+mod xa;
 
 use std::io::Read as _;
 use std::process::ExitCode;
@@ -21,9 +38,9 @@ use std::process::ExitCode;
 use clap::Parser as _;
 use tokio::task::LocalSet;
 
-use self::adapter::Result;
+use self::adapter::{Adapter, Result};
 use self::arguments::Arguments;
-use self::server::serve;
+use self::server::{Part, Service};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
@@ -38,35 +55,63 @@ async fn main() -> ExitCode {
 }
 
 async fn run(arguments: &Arguments) -> Result {
-    // The member must not outlive its parent process. The releases have no harness for this.
+    // The member must not outlive its parent process.
     std::thread::Builder::new().spawn(|| {
         _ = std::io::stdin().read_to_end(&mut Vec::new());
         std::process::exit(0);
     })?;
 
     if arguments.on_host {
-        #[cfg(feature = "unreleased")]
         host::start(arguments).await?;
     } else {
         repair(arguments)?;
     }
-
-    match arguments.entry_point.as_str() {
-        "node" => serve::<node::InMemory>(arguments).await,
-        "consistent-core" => serve::<consistent_core::Keys>(arguments).await,
-        #[cfg(not(feature = "only-0-1-0"))]
-        _ => newer::run(arguments).await,
-        #[cfg(feature = "only-0-1-0")]
-        other => Err(format!("0.1.0 has no entry point {other}").into()),
+    if arguments.only_restore {
+        return Ok(());
     }
+
+    let mut parts = Vec::new();
+    for name in &arguments.entry_points {
+        let mut arguments = arguments.clone();
+        if arguments.entry_points.len() > 1 {
+            arguments.part_name.clone_from(name);
+        }
+        parts.push(Part { name: name.clone(), service: start(name, &arguments).await? });
+    }
+    server::serve(&arguments.client, parts.into()).await
+}
+
+async fn start(entry_point: &str, arguments: &Arguments) -> Result<Box<dyn Service>> {
+    Ok(match entry_point {
+        "node" => Box::new(node::InMemory::start(arguments).await?),
+        "nested-options" => Box::new(nested::Nested::start(arguments).await?),
+        "node-on-redb" => Box::new(on_disk::OnRedb::start(arguments).await?),
+        "consistent-core" => Box::new(consistent_core::Keys::start(arguments).await?),
+        "work-queue" => Box::new(work_queue::Queues::start(arguments).await?),
+        "shards" => Box::new(shards::Ranges::start(arguments).await?),
+        "replicated" => Box::new(replicated::Map::start(arguments).await?),
+        "register" => Box::new(register::OneValue::start(arguments).await?),
+        "participant" => Box::new(participant::Copies::start(arguments).await?),
+        "replica" => Box::new(replica::Log::start(arguments).await?),
+        "store" => Box::new(store::Quorums::start(arguments).await?),
+        "pool" | "encrypted-pool" => Box::new(pool::Gossip::start(arguments).await?),
+        "database" => Box::new(database::Requests::start(arguments).await?),
+        "database-workflows" => Box::new(workflows::InDatabase::start(arguments).await?),
+        "workflows" => Box::new(workflows::Local::start(arguments).await?),
+        "sagas" => Box::new(sagas::Graphs::start(arguments).await?),
+        "xa" => Box::new(xa::Transfers::start(arguments).await?),
+        "wal" => Box::new(wal::Records::start(arguments).await?),
+        "raft-store" => Box::new(raft_store::RaftLog::start(arguments).await?),
+        "bucket" => Box::new(bucket::Objects::start(arguments).await?),
+        other => return Err(format!("there is no entry point {other}").into()),
+    })
 }
 
 /// Recovers or restores the directory of a handle without a host, if the arguments ask for that.
 fn repair(arguments: &Arguments) -> Result {
-    if arguments.recover && arguments.entry_point != "replica" {
+    if arguments.recover && arguments.entry_points != ["replica"] {
         quorate::recover_alone(&arguments.raft_config())?;
     }
-    #[cfg(not(feature = "only-0-1-0"))]
     if let Some(backup) = &arguments.restore {
         quorate::restore(&arguments.raft_config(), std::fs::File::open(backup)?)?;
     }

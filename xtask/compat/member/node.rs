@@ -2,19 +2,19 @@
 
 use quorate::{Node, StateMachine};
 
-use crate::adapter::{Adapter, Contents, Result, start_handle};
+use crate::adapter::{Adapter, Contents, Result};
 use crate::arguments::Arguments;
 use crate::raft;
 use crate::table::{Change, Table};
 
-pub(crate) struct InMemory(Node<Table>);
+pub(crate) struct InMemory(pub(crate) Node<Table>);
 
 impl Adapter for InMemory {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        let config = arguments.raft_config();
-        let node = start_handle!(Node::<Table>::start(config), |host, name| Node::<Table>::on(
-            host, name
-        ))?;
+        let node = match arguments.part() {
+            Some((host, name)) => Node::<Table>::on(host, name).await?,
+            None => Node::<Table>::start(arguments.raft_config()).await?,
+        };
         Ok(Self(node))
     }
 
@@ -27,7 +27,7 @@ impl Adapter for InMemory {
     }
 
     async fn answer(&self, words: &[&str]) -> Result<String> {
-        raft::answer_with_backups!(self.0, words)
+        raft::answer!(self.0, words)
     }
 }
 

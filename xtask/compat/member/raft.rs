@@ -1,10 +1,10 @@
-//! Requests to the entry points that run Raft: `status`, `add ID ADDRESS`, `remove ID`, `report`.
+//! Requests to the entry points that run Raft: `status`, `add ID ADDRESS`, `remove ID`,
+//! `backup FILE` and `report`.
 
 use quorate::{NodeId, Status};
 use serde_json::json;
 
-/// Answers the request `words` with the methods that `Node` and `Shards` both have. This is no
-/// generic function, because the bound of `Node` has another name in 0.1.0.
+/// Answers the request `words` with the methods that `Node` and `Shards` both have.
 macro_rules! answer {
     ($node:expr, $words:expr) => {
         match *$words {
@@ -17,29 +17,18 @@ macro_rules! answer {
                 $node.remove($crate::raft::parse_id(id)?).await?;
                 Ok(String::new())
             }
+            ["backup", ref path @ ..] => {
+                $node.backup().await?.save(path.join(" ")).await?;
+                Ok(String::new())
+            }
             _ => {
-                let status = async { Ok($crate::raft::problems(&$node.status().await?)) };
+                let status = async { Ok(format!("{:?}", $node.status().await?)) };
                 $crate::adapter::report($words, $node.stopped(), status).await
             }
         }
     };
 }
 pub(crate) use answer;
-
-/// Like `answer`, for a `Node`, which also takes `backup FILE`.
-macro_rules! answer_with_backups {
-    ($node:expr, $words:expr) => {
-        match *$words {
-            #[cfg(not(feature = "only-0-1-0"))]
-            ["backup", ref path @ ..] => {
-                $node.backup().await?.save(path.join(" ")).await?;
-                Ok(String::new())
-            }
-            _ => $crate::raft::answer!($node, $words),
-        }
-    };
-}
-pub(crate) use answer_with_backups;
 
 /// Returns some of the fields of `kv status`.
 pub(crate) fn describe(status: &Status) -> String {
@@ -50,11 +39,6 @@ pub(crate) fn describe(status: &Status) -> String {
         "members": status.membership.to_string(),
     });
     status.to_string()
-}
-
-/// Returns the status with its warnings. That of 0.1.0 has only `Debug`.
-pub(crate) fn problems(status: &Status) -> String {
-    format!("{status:?}")
 }
 
 pub(crate) fn parse_id(text: &str) -> Result<NodeId, std::num::ParseIntError> {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use socket2::{Domain, Socket, Type};
 
-use crate::open_files;
+use crate::{open_files, wait};
 
 /// Reserved ports on the loopback interface. They are released when this value is dropped.
 ///
@@ -44,6 +44,23 @@ impl Ports {
             sockets.clear();
         }
         Ok(Self { addresses, _sockets: sockets })
+    }
+
+    /// Reserves the `count` ports after `first`, for nodes whose stored data has their addresses.
+    /// Listens at `first` itself, so that two callers on one machine take turns.
+    ///
+    /// Ports from 30,000 to 32,767 are neither ephemeral, nor returned by [`free_port`].
+    ///
+    /// # Errors
+    ///
+    /// The error of the system if `first` stays in use for five minutes.
+    pub fn after(first: u16, count: u16) -> io::Result<Self> {
+        let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, first));
+        let lock = wait::until(300, || bind().map_err(|error| format!("port {first}: {error}")));
+        let lock = lock.map_err(io::Error::other)?;
+
+        let addresses = (first + 1..=first + count).map(|port| (Ipv4Addr::LOCALHOST, port).into());
+        Ok(Self { addresses: addresses.collect(), _sockets: vec![lock.into()] })
     }
 
     /// Reserves `count` ports for nodes that run in the process of a test. Calls

@@ -33,7 +33,7 @@ impl Builder<'_> {
         let names = ["kv", "member", "linearizable"];
         let mut cargo = shell::cargo(self.root);
         // With `--workspace`, the libraries have the features of `cargo test --workspace`.
-        cargo.args(["build", "--quiet", "--workspace", "--features", "quorate-compat/unreleased"]);
+        cargo.args(["build", "--quiet", "--workspace", "--features", "quorate-compat/programs"]);
         for name in names {
             cargo.args(["--example", name]);
         }
@@ -95,8 +95,17 @@ impl Builder<'_> {
     }
 
     fn add_member(&self, release: Release, workspace: &Path) -> Result<(), String> {
-        let ours = self.root.join("xtask/compat");
         let theirs = workspace.join("xtask/compat");
+        if release == Release::LAST {
+            let ours = self.root.join("xtask/compat");
+            files::copy(&ours.join("member"), &theirs.join("member"))?;
+            let manifest = files::read(&ours.join("Cargo.toml"))?;
+            let features = "programs = [\"released\"]\nreleased = []";
+            let manifest = manifest.replace("programs = []", features);
+            return files::write(&theirs.join("Cargo.toml"), &manifest);
+        }
+
+        let ours = self.export(Release::LAST, "member")?.join("xtask/compat");
         files::copy(&ours.join("member"), &theirs.join("member"))?;
         if release > Release::V0_1_0 {
             return files::copy(&ours.join("Cargo.toml"), &theirs.join("Cargo.toml"));

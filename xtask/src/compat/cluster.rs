@@ -19,12 +19,15 @@ use super::release::Release;
 pub(super) struct Cluster<'a> {
     /// First, so that the nodes end before their database.
     running: BTreeMap<u64, Node<'a>>,
+    /// The entry point that gets the requests.
     pub(super) entry_point: EntryPoint,
     /// The parent of the directories and the output of the nodes.
     pub(super) directory: PathBuf,
     pub(super) database: Option<Server>,
     /// For each node, its ports for peers, for clients, and for the host onto which it moves.
     ports: BTreeMap<u64, Ports>,
+    /// If set, the ports for peers, in the order of the nodes.
+    fixed_ports: Option<Ports>,
 }
 
 struct Node<'a> {
@@ -57,14 +60,29 @@ impl<'a> Cluster<'a> {
             directory: directory.to_owned(),
             database,
             ports: BTreeMap::new(),
+            fixed_ports: None,
         }))
+    }
+
+    /// Lets the nodes listen for peers at the ports after `first`, as their stored addresses say.
+    pub(super) fn fix_ports(&mut self, first: u16) -> Result<(), String> {
+        self.fixed_ports = Some(Ports::after(first, 4).map_err(|error| error.to_string())?);
+        Ok(())
+    }
+
+    /// Gives addresses to those of the first `count` nodes that have none.
+    pub(super) fn reserve_ports(&mut self, count: u64) -> Result<(), String> {
+        let last = self.ports.keys().rfind(|node| **node != CLONE).copied();
+        for node in last.unwrap_or(0) + 1..=count {
+            self.ports.insert(node, Ports::reserve(3).map_err(|error| error.to_string())?);
+        }
+        Ok(())
     }
 
     /// Gives `count` nodes new addresses, and starts them. Those after the third wait to be added.
     pub(super) fn start_all(&mut self, count: u64, program: Program<'a>) -> Result<(), String> {
-        for node in 1..=count {
-            self.ports.insert(node, Ports::reserve(3).map_err(|error| error.to_string())?);
-        }
+        self.ports.clear();
+        self.reserve_ports(count)?;
         for node in 1..=count {
             self.start(node, program)?;
         }
@@ -122,7 +140,7 @@ impl<'a> Cluster<'a> {
 
     /// Sends a request to one node, with the client of its version.
     pub(super) fn request(&self, node: u64, words: &[&str]) -> Result<String, String> {
-        let program = self.running[&node].program;
+        let program = Program { entry_point: self.entry_point, ..self.running[&node].program };
         if program.build.release == Some(Release::First) && words != ["status"] {
             // These nodes forward nothing, so their client must find the leader.
             return program.request(&self.endpoints().join(","), words);
@@ -203,6 +221,14 @@ impl<'a> Cluster<'a> {
         self.directory.join(format!("n{node}"))
     }
 
+    /// Returns the directory of the entry point at a running node.
+    pub(super) fn part_data(&self, node: u64) -> PathBuf {
+        if self.running[&node].program.parts.is_empty() {
+            return self.data(node);
+        }
+        self.data(node).join(self.entry_point.name)
+    }
+
     /// Returns the directory of the host onto which a node moves.
     pub(super) fn moved_data(&self, node: u64) -> PathBuf {
         self.directory.join(format!("host-of-n{node}"))
@@ -239,7 +265,11 @@ impl<'a> Cluster<'a> {
         let mut peers = Vec::new();
         for peer in self.ports.keys().filter(|peer| **peer != CLONE) {
             let process = if *peer == id { node } else { *peer };
-            peers.push(format!("{peer}={}", self.ports[&process].addresses()[port]));
+            let address = match port {
+                PEER_PORT => self.peer_address(process),
+                _ => self.ports[&process].addresses()[port].to_string(),
+            };
+            peers.push(format!("{peer}={address}"));
         }
         peers.join(",")
     }
@@ -270,7 +300,10 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) fn peer_address(&self, node: u64) -> String {
-        self.ports[&node].addresses()[PEER_PORT].to_string()
+        match &self.fixed_ports {
+            Some(ports) => ports.addresses()[node as usize - 1].to_string(),
+            None => self.ports[&node].addresses()[PEER_PORT].to_string(),
+        }
     }
 
     fn log(&self, node: u64) -> PathBuf {

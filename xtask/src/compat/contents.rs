@@ -62,6 +62,11 @@ fn delete(cluster: &Cluster<'_>, written: &mut Contents, key: &str) -> Result<()
     Ok(())
 }
 
+/// Returns the contents of the first running node.
+pub(super) fn read(cluster: &Cluster<'_>) -> Result<Contents, String> {
+    cluster.retry(|| read_matching(cluster, cluster.nodes()[0], &Contents::new(), Match::AtLeast))
+}
+
 /// Waits until all running nodes have the `expected` values and agree in the further words. Returns
 /// their contents.
 pub(super) fn agreed(cluster: &Cluster<'_>, expected: &Contents) -> Result<Contents, String> {

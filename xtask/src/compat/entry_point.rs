@@ -23,11 +23,24 @@ pub(super) enum Kind {
     Database,
     /// Members that store nothing.
     Gossip,
+    /// Each node has its own data, and no keys.
+    Local,
 }
 
 impl EntryPoint {
     const fn new(name: &'static str, kind: Kind, since: Release) -> Self {
         Self { name, kind, since }
+    }
+
+    /// Returns the entry point with this name.
+    pub(super) fn named(name: &str) -> Self {
+        let mut known = ALL.into_iter().chain(ONLY_STORED);
+        known.find(|it| it.name == name).expect("the tables name only entry points")
+    }
+
+    /// Returns whether it accepts `put`. The others accept `resume`.
+    pub(super) fn has_keys(self) -> bool {
+        self.kind != Kind::Local && self != DATABASE_WORKFLOWS
     }
 
     pub(super) fn can_change_members(self) -> bool {
@@ -68,4 +81,18 @@ pub(super) const ALL: [EntryPoint; 14] = [
     EntryPoint::new("database", Kind::Database, Release::V0_1_1),
     EntryPoint::new("pool", Kind::Gossip, Release::V0_1_1),
     EntryPoint::new("encrypted-pool", Kind::Gossip, Release::V0_1_1),
+];
+
+const DATABASE_WORKFLOWS: EntryPoint =
+    EntryPoint::new("database-workflows", Kind::Database, Release::V0_1_2);
+
+pub(super) const ONLY_STORED: [EntryPoint; 8] = [
+    EntryPoint::new("nested-options", Kind::Raft, Release::V0_1_2),
+    DATABASE_WORKFLOWS,
+    EntryPoint::new("workflows", Kind::Local, Release::V0_1_2),
+    EntryPoint::new("sagas", Kind::Local, Release::V0_1_2),
+    EntryPoint::new("xa", Kind::Local, Release::V0_1_2),
+    EntryPoint::new("wal", Kind::Local, Release::V0_1_2),
+    EntryPoint::new("raft-store", Kind::Local, Release::V0_1_2),
+    EntryPoint::new("bucket", Kind::Local, Release::V0_1_2),
 ];

@@ -15,6 +15,10 @@ pub(super) struct Program<'a> {
     pub(super) entry_point: EntryPoint,
     pub(super) build: &'a Build,
     pub(super) hosting: Hosting,
+    /// The entry points of a host that has several.
+    pub(super) parts: &'a [&'a str],
+    /// Whether the first of `parts` is the `main_part`.
+    pub(super) has_main_part: bool,
 }
 
 /// The way in which a program starts its handle.
@@ -35,7 +39,7 @@ pub(super) enum Hosting {
 impl<'a> Program<'a> {
     /// Returns the program that starts its handle without a host.
     pub(super) const fn new(entry_point: EntryPoint, build: &'a Build) -> Self {
-        Self { entry_point, build, hosting: Hosting::Alone }
+        Self { entry_point, build, hosting: Hosting::Alone, parts: &[], has_main_part: false }
     }
 
     /// Returns this program for the first start of a cluster.
@@ -54,7 +58,13 @@ impl<'a> Program<'a> {
             command
         } else {
             let mut command = Command::new(self.build.executable("member"));
-            command.arg(self.entry_point.name);
+            match self.parts {
+                [] => command.arg(self.entry_point.name),
+                parts => command.arg(parts.join(",")),
+            };
+            if self.has_main_part {
+                command.arg("--main-part");
+            }
             match self.hosting {
                 Hosting::Alone => {}
                 Hosting::Hosted | Hosting::Moved => _ = command.arg("--on-host"),
@@ -72,7 +82,8 @@ impl<'a> Program<'a> {
         let answer = if self.entry_point == KV {
             self.run_client(endpoint, words)
         } else {
-            ask_member(endpoint, words).map_err(|error| error.to_string())
+            let part = if self.parts.is_empty() { &[][..] } else { &["at", self.entry_point.name] };
+            ask_member(endpoint, &[part, words].concat()).map_err(|error| error.to_string())
         };
         answer.map_err(|why| format!("`{:.80}` at {endpoint}: {why}", words.join(" ")))
     }

@@ -9,10 +9,11 @@ pub(super) enum Release {
     First,
     V0_1_0,
     V0_1_1,
+    V0_1_2,
 }
 
 impl Release {
-    pub(super) const ALL: [Self; 3] = [Self::First, Self::V0_1_0, Self::V0_1_1];
+    pub(super) const ALL: [Self; 4] = [Self::First, Self::V0_1_0, Self::V0_1_1, Self::V0_1_2];
 
     pub(super) const LAST: Self = Self::ALL[Self::ALL.len() - 1];
 
@@ -21,6 +22,7 @@ impl Release {
             Self::First => "2aad4e2",
             Self::V0_1_0 => "6f20824",
             Self::V0_1_1 => "abd94c10",
+            Self::V0_1_2 => "d9b9b5a3",
         }
     }
 

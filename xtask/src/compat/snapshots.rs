@@ -16,7 +16,7 @@ pub(super) fn provoke(cluster: &Cluster<'_>) -> Result<(), String> {
         Kind::Hosted => fill_until_first_segment_is_removed(cluster),
         // Their `fill` returns after a split.
         Kind::Shards => cluster.insist(&["fill"]).map(drop),
-        Kind::Database | Kind::Gossip => Ok(()),
+        Kind::Database | Kind::Gossip | Kind::Local => Ok(()),
     }
 }
 
@@ -49,7 +49,8 @@ fn fill_until_status_has_snapshot(cluster: &Cluster<'_>) -> Result<(), String> {
 /// A hosted core reports no snapshots, but it removes a segment only if later records replace it.
 fn fill_until_first_segment_is_removed(cluster: &Cluster<'_>) -> Result<(), String> {
     let log = if cluster.entry_point == REPLICA { "log" } else { "." };
-    let has_first_segment = |node: &u64| cluster.data(*node).join(log).join(FIRST_SEGMENT).exists();
+    let has_first_segment =
+        |node: &u64| cluster.part_data(*node).join(log).join(FIRST_SEGMENT).exists();
 
     for _ in 0..FILLS_MAX {
         for node in cluster.nodes() {

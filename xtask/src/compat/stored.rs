@@ -1,104 +1,163 @@
-//! Records directories of the releases in `xtask/compat/stored`, and opens copies of them.
+//! Opens copies of the data that the releases have left in `xtask/compat/stored`.
 //!
 //! | file below the commit of a release | content |
 //! |---|---|
-//! | `NAME.tar.xz` | the directories of the killed nodes, or a dump of their database |
-//! | `NAME.json` | the contents that the released nodes had returned |
-//!
-//! The nodes get new ports at each run. The clusters therefore have only founders, whose addresses
-//! come from the settings, while the address of an added member would come from the log.
+//! | `NAME.tar.xz` | the directories of the nodes, a dump of their database, or a backup |
+//! | `NAME.json` | the [`Answers`] of the released nodes; before 0.1.2, only the contents |
 
-use std::path::{Path, PathBuf};
+mod recorder;
+mod recording;
+
+use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
+use serde::{Deserialize, Serialize};
+
+pub(super) use self::recorder::record;
+use self::recording::{Ending, Recording};
 use super::build::Builder;
-use super::cases::{Builds, Case, Report};
+use super::cases::Report;
 use super::cluster::Cluster;
-use super::contents::{self, Contents};
-use super::directories::expect_whole;
+use super::contents::{self, Contents, Match};
 use super::entry_point::{KV, Kind};
 use super::files::{self, succeed};
 use super::program::Program;
-use super::snapshots;
+use super::release::Release;
+
+/// What a released cluster has returned before it ended.
+#[derive(Default, Deserialize, Serialize)]
+struct Answers {
+    /// Nodes store addresses, so they get the same ports again. `None` if any ports will do.
+    first_port: Option<u16>,
+    /// The nodes that were running.
+    nodes: Vec<u64>,
+    /// The members of each entry point that runs Raft.
+    members: BTreeMap<String, String>,
+    /// The contents of each entry point.
+    contents: BTreeMap<String, Contents>,
+}
 
 pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), String> {
     let today = builder.today()?;
-    report.run_clusters(builder, &cases(report, "stored"), |case, cluster| {
-        let stored = files::read(&path(builder, case, "json"))?;
-        let stored: Contents = serde_json::from_str(&stored).map_err(|error| error.to_string())?;
-        unpack(&path(builder, case, "tar.xz"), cluster)?;
+    let recordings = Recording::all();
+    Recording::run(builder, report, "stored", &recordings, |recording, cluster| {
+        let answers = read_answers(builder, recording)?;
+        unpack(builder, recording, cluster)?;
+        open(recording, &answers, cluster, recording.program(&today))?;
 
-        let program = Program::new(case.entry_point, &today);
-        cluster.start_all(node_count(case), program)?;
-        expect_whole(cluster, &stored)?;
-        Ok(format!("the nodes {:?} have exactly its {} keys", cluster.nodes(), stored.len()))
+        let count: usize = answers.contents.values().map(Contents::len).sum();
+        Ok(format!("the nodes {:?} have exactly its {count} keys", answers.nodes))
     });
     Ok(())
 }
 
-/// Writes the missing files. Existing ones stay, because they are what users have.
-pub(super) fn record(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), String> {
-    let mut cases = cases(report, "record");
-    cases.retain(|case| !path(builder, case, "json").exists());
-
-    let builds = Builds::of(builder, &cases)?;
-    report.run_clusters(builder, &cases, |case, cluster| {
-        cluster.start_all(node_count(case), builds.released(case))?;
-        let mut written = contents::write_early_keys(cluster)?;
-        snapshots::provoke(cluster)?;
-        contents::write_late_keys(cluster, &mut written)?;
-        let stored = contents::agreed(cluster, &written)?;
-
-        pack(cluster, &path(builder, case, "tar.xz"))?;
-        let json = serde_json::to_string_pretty(&stored).map_err(|error| error.to_string())?;
-        files::write(&path(builder, case, "json"), &(json + "\n"))?;
-        Ok(format!("{} keys", stored.len()))
-    });
-    Ok(())
-}
-
-fn cases(report: &Report<'_>, check: &str) -> Vec<Case> {
-    let mut cases = report.cases(check);
-    cases.retain(|case| case.entry_point.kind != Kind::Gossip);
-    cases
-}
-
-fn path(builder: &Builder<'_>, case: &Case, extension: &str) -> PathBuf {
-    let name = format!("{}/{}.{extension}", case.release, case.entry_point.name);
-    builder.root.join("xtask/compat/stored").join(name)
-}
-
-fn node_count(case: &Case) -> u64 {
-    // These two also store the addresses of their founders, and would dial those of any peers.
-    if case.entry_point == KV || case.entry_point.kind == Kind::Shards { 1 } else { 3 }
-}
-
-/// Kills the nodes, and writes their directories or their tables to `archive`.
-fn pack(cluster: &mut Cluster<'_>, archive: &Path) -> Result<(), String> {
-    let mut names: Vec<String> = cluster.nodes().iter().map(|node| format!("n{node}")).collect();
-    cluster.kill_all();
-    if let Some(server) = &cluster.database {
-        let mut dump = Command::new(server.program("pg_dump"));
-        dump.args(["--no-owner", "--dbname", &server.url("postgres"), "--file"]);
-        succeed(dump.arg(cluster.directory.join(DUMP)))?;
-        names = vec![DUMP.to_owned()];
+fn read_answers(builder: &Builder<'_>, recording: &Recording) -> Result<Answers, String> {
+    let json = files::read(&recording.path(builder, "json"))?;
+    if recording.release >= Release::V0_1_2 {
+        return serde_json::from_str(&json).map_err(|error| error.to_string());
     }
 
-    files::create_directory(archive.parent().unwrap_or(archive))?;
-    let mut tar = Command::new("tar");
-    tar.current_dir(&cluster.directory).args(["--owner=0", "--group=0", "--numeric-owner"]);
-    // A spare segment has only old bytes, and a start removes it.
-    tar.args(["--sort=name", "--exclude=*-spare.wal.tmp", "-cJf"]).arg(archive).args(names);
-    succeed(&mut tar)
+    // These two store the addresses of their founders, so they were recorded without peers.
+    let entry_point = recording.first_part();
+    let is_alone = entry_point == KV || entry_point.kind == Kind::Shards;
+    let contents = serde_json::from_str(&json).map_err(|error| error.to_string())?;
+    Ok(Answers {
+        nodes: if is_alone { vec![1] } else { vec![1, 2, 3] },
+        contents: BTreeMap::from([(entry_point.name.to_owned(), contents)]),
+        ..Answers::default()
+    })
 }
 
-fn unpack(archive: &Path, cluster: &Cluster<'_>) -> Result<(), String> {
+fn unpack(
+    builder: &Builder<'_>,
+    recording: &Recording,
+    cluster: &Cluster<'_>,
+) -> Result<(), String> {
+    let archive = recording.path(builder, "tar.xz");
     succeed(Command::new("tar").current_dir(&cluster.directory).arg("-xJf").arg(archive))?;
 
     let Some(server) = &cluster.database else { return Ok(()) };
     let mut restore = Command::new(server.program("psql"));
     restore.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1", "--dbname", &server.url("postgres")]);
-    succeed(restore.arg("--file").arg(cluster.directory.join(DUMP)).stdout(Stdio::null()))
+    restore.arg("--file").arg(cluster.directory.join(DUMP));
+    if recording.release >= Release::V0_1_2 {
+        // An upgrade finds the tables in place. A noticed restore would park the open sagas.
+        restore.args(["--command", "update quorate.lineage set written_by = default"]);
+    }
+    succeed(restore.stdout(Stdio::null()))
+}
+
+/// Checks that the nodes give the same `answers`, and that each entry point continues its work.
+fn open<'a>(
+    recording: &Recording,
+    answers: &Answers,
+    cluster: &mut Cluster<'a>,
+    program: Program<'a>,
+) -> Result<(), String> {
+    let is_half_added = recording.ending == Ending::HalfAdded;
+    let last_node = answers.nodes.last().ok_or("no node was recorded")?;
+    cluster.reserve_ports(if is_half_added { JOINER } else { *last_node })?;
+    if let Some(first) = answers.first_port {
+        cluster.fix_ports(first)?;
+    }
+    for node in &answers.nodes {
+        if recording.ending == Ending::Backup {
+            start_restored(cluster, *node, program, &[])?;
+        } else {
+            cluster.start(*node, program)?;
+        }
+    }
+
+    let mut full_members = answers.nodes.clone();
+    full_members.retain(|node| !(is_half_added && *node == JOINER));
+    for part in recording.parts() {
+        cluster.entry_point = part;
+        for node in &full_members {
+            let stored = &answers.contents[part.name];
+            contents::expect_at(cluster, *node, stored, Match::Exactly)?;
+            if let Some(members) = answers.members.get(part.name) {
+                let description = format!("has the members `{members}` in {}", part.name);
+                cluster.wait_for(*node, &description, |status| status.members == *members)?;
+            }
+        }
+    }
+
+    if is_half_added {
+        if !answers.nodes.contains(&JOINER) {
+            cluster.start(JOINER, program)?;
+        }
+        cluster.add(JOINER)?;
+    }
+
+    for part in recording.parts() {
+        cluster.entry_point = part;
+        if part.has_keys() {
+            let mut written = answers.contents[part.name].clone();
+            contents::put(cluster, &mut written, "written-today", "today")?;
+            contents::expect(cluster, &written, Match::Values)?;
+        } else {
+            for node in &full_members {
+                cluster.request(*node, &["resume"])?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn start_restored<'a>(
+    cluster: &mut Cluster<'a>,
+    node: u64,
+    program: Program<'a>,
+    flags: &[&str],
+) -> Result<(), String> {
+    let backup = cluster.directory.join(BACKUP);
+    cluster.start_with(node, program, |command| {
+        command.arg("--restore").arg(backup).args(flags);
+    })
 }
 
 const DUMP: &str = "tables.sql";
+const BACKUP: &str = "backup";
+
+/// The node that is added to the three founders.
+const JOINER: u64 = 4;

@@ -4,6 +4,7 @@
 //! `systems/shared/src/releases.rs`.
 
 use std::cell::OnceCell;
+use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use super::build::{Builder, executables};
@@ -12,6 +13,15 @@ use super::files::{self, succeed};
 use super::manifest;
 use super::release::Release;
 use crate::shell;
+
+/// Opens the committed directories of all releases with today's systems.
+pub(super) fn open_stored(builder: &Builder<'_>, report: &Report<'_>) {
+    for system in SYSTEMS {
+        report.run(&format!("stored system {system}"), || {
+            test(builder, system, &["opens_stored_directories"], &[])
+        });
+    }
+}
 
 pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) {
     run(builder, report, "system", |system| match system {
@@ -32,27 +42,39 @@ fn run(builder: &Builder<'_>, report: &Report<'_>, check: &str, tests_of: fn(&st
         for system in SYSTEMS {
             report.run(&format!("{check} {system} of {release}"), || {
                 let programs = programs.get_or_init(|| build(builder, release)).clone()?;
-                let tests = tests_of(system);
-                let names = tests.iter().map(|test| format!("releases::{system}_{test}"));
-
-                let mut cargo = shell::cargo(&builder.root.join("systems"));
-                cargo.env("RELEASE", release.commit()).env("RELEASED_PROGRAMS", programs);
-                cargo.args(["test", "--quiet", "--workspace", "--test", "main"]);
-                cargo.args(["--", "--ignored", "--exact"]).args(names);
-                let output = cargo.output().map_err(|error| error.to_string())?;
-
-                let printed = String::from_utf8_lossy(&output.stdout);
-                if !output.status.success() {
-                    return Err(format!("{printed}{}", String::from_utf8_lossy(&output.stderr)));
-                }
-                // A name that matches no test is no error for cargo.
-                if shell::tests_run(&printed) != tests.len() as u64 {
-                    return Err(format!("it lacks one of the tests {tests:?}"));
-                }
-                Ok(tests.join(", ").replace('_', " "))
+                let variables = [
+                    ("RELEASE", release.commit().as_ref()),
+                    ("RELEASED_PROGRAMS", programs.as_os_str()),
+                ];
+                test(builder, system, tests_of(system), &variables)
             });
         }
     }
+}
+
+fn test(
+    builder: &Builder<'_>,
+    system: &str,
+    tests: &[&str],
+    variables: &[(&str, &OsStr)],
+) -> Result<String, String> {
+    let names = tests.iter().map(|test| format!("releases::{system}_{test}"));
+    let mut cargo = shell::cargo(&builder.root.join("systems"));
+    cargo.envs(variables.iter().copied());
+    // The step of a merge that tests the systems has the same target directory.
+    cargo.args(["test", "--quiet", "--workspace", "--test", "main", "--target-dir"]);
+    cargo.arg(builder.target).args(["--", "--include-ignored", "--exact"]).args(names);
+    let output = cargo.output().map_err(|error| error.to_string())?;
+
+    let printed = String::from_utf8_lossy(&output.stdout);
+    if !output.status.success() {
+        return Err(format!("{printed}{}", String::from_utf8_lossy(&output.stderr)));
+    }
+    // A name that matches no test is no error for cargo.
+    if shell::tests_run(&printed) != tests.len() as u64 {
+        return Err(format!("it lacks one of the tests {tests:?}"));
+    }
+    Ok(tests.join(", ").replace('_', " "))
 }
 
 /// Returns the directory with the programs of `release`.

@@ -30,6 +30,18 @@ impl Stored {
         RELEASES.iter().map(|commit| Self::new(package, commit)).collect()
     }
 
+    /// Names the files of the clusters that were stopped cleanly. Release 0.1.1 has none.
+    #[must_use]
+    pub fn all_stopped(package: &str) -> Vec<Self> {
+        RELEASES[1..].iter().map(|commit| Self::stopped(package, commit)).collect()
+    }
+
+    /// Names the files of the cluster of one release that was stopped cleanly.
+    #[must_use]
+    pub fn stopped(package: &str, commit: &str) -> Self {
+        Self::new(package, &format!("{commit}-stopped"))
+    }
+
     /// Returns whether the release was recorded.
     #[must_use]
     pub fn exists(&self) -> bool {
@@ -47,7 +59,9 @@ impl Stored {
         let mut tar = Command::new("tar");
         tar.current_dir(directory).args(["--owner=0", "--group=0", "--numeric-owner"]);
         // A spare segment has only old bytes, and a start removes it.
-        tar.args(["--sort=name", "--exclude=*-spare.wal.tmp", "-cJf"]).arg(&self.archive).arg(".");
+        tar.args(["--sort=name", "--exclude=*-spare.wal.tmp", "-cJf"]).arg(&self.archive);
+        // The output of the nodes has paths of this machine.
+        tar.args(["--exclude=n?.log", "."]);
         succeed(&mut tar)?;
         Ok(fs::write(&self.contents, contents)?)
     }
@@ -81,4 +95,4 @@ fn succeed(tar: &mut Command) -> Result<(), Failure> {
     Err(String::from_utf8_lossy(&output.stderr).into())
 }
 
-const RELEASES: [&str; 1] = ["abd94c10"];
+const RELEASES: [&str; 2] = ["abd94c10", "d9b9b5a3"];

@@ -17,6 +17,8 @@ pub trait Subject {
     const PROGRAM: &str;
     /// The directory of the package.
     const PACKAGE: &str;
+    /// The first of ten ports for the stored clusters of three. The nodes store their addresses.
+    const FIRST_PORT: u16 = 0;
     /// Further arguments of each node.
     const ARGUMENTS: &[&str] = &[];
     /// Whether the directory is that of a `Node`, and [`fill`](Self::fill) lengthens its log.
