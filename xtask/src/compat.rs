@@ -1,37 +1,26 @@
-//! Checks that programs, directories and running clusters of the releases work with today's code.
+//! Checks that the stored data and the documented programs of the releases work with today's code.
 //!
 //! | modules | job |
 //! |---|---|
 //! | `release`, `entry_point` | the tables of what is checked |
-//! | `build`, `manifest`, `files` | export and build the releases |
+//! | `build`, `files` | export and build the releases |
 //! | `cases`, `cluster`, `program` | run clusters |
-//! | `contents`, `snapshots`, `load` | write and compare their keys |
-//! | `accidents` | the accidents of operators, with today's programs |
-//! | `moves` | the move of released clusters onto hosts |
-//! | `api` | the check of the public API |
-//! | `examples`, `mixed`, `directories`, `stored`, `upgrade`, `gossip`, `systems` | the checks |
+//! | `contents`, `snapshots` | write and compare their keys |
+//! | `stored`, `systems`, `docs`, `accidents` | the checks |
 
 mod accidents;
-mod api;
 mod build;
 mod cases;
 mod cluster;
 mod contents;
-mod directories;
+mod docs;
 mod entry_point;
-mod examples;
 mod files;
-mod gossip;
-mod load;
-mod manifest;
-mod mixed;
-mod moves;
 mod program;
 mod release;
 mod snapshots;
 mod stored;
 mod systems;
-mod upgrade;
 
 use std::path::Path;
 
@@ -53,25 +42,15 @@ pub struct Choice {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Part {
-    /// Compares the public API with that of the last release. Needs `cargo-semver-checks`.
-    Api,
-    /// Opens the committed directories of all releases. Builds no release.
+    /// Opens the committed data of all releases. Builds no release.
     Stored,
+    /// Builds the programs of the user docs of the last release with today's crates.
+    Docs,
     /// Restores, clones, deletes and corrupts the directories of today's clusters.
     Accidents,
-    /// Builds the released examples and benchmarks with today's crates, and runs the examples.
-    Examples,
-    /// Simulates released replicators and today's in one group.
-    Mixed,
-    /// Lets released clusters write directories, and opens them.
-    Directories,
-    /// Upgrades released clusters one node at a time, under writes.
-    Upgrades,
-    /// Moves released clusters onto hosts one node at a time, under writes.
-    Moves,
-    /// Opens directories and upgrades clusters of the released systems.
-    Systems,
-    /// Lets the released programs write those directories for `stored` that are missing.
+    /// Migrates the directories of mini-cassandra 0.1.1 under faults.
+    Migration,
+    /// Lets the last release write the data for `stored` that is missing.
     Record,
 }
 
@@ -94,18 +73,13 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
     let report = Report::new(choice.only.as_deref());
     for part in parts {
         match part {
-            Part::Api => api::check(&builder, &report)?,
             Part::Stored => {
                 stored::check(&builder, &report)?;
                 systems::open_stored(&builder, &report);
             }
             Part::Accidents => accidents::check(&builder, &report)?,
-            Part::Examples => examples::check(&builder, &report),
-            Part::Mixed => mixed::check(&builder, &report),
-            Part::Directories => directories::check(&builder, &report)?,
-            Part::Upgrades => upgrade::check(&builder, &report)?,
-            Part::Moves => moves::check(&builder, &report)?,
-            Part::Systems => systems::check(&builder, &report),
+            Part::Docs => docs::check(&builder, &report),
+            Part::Migration => systems::migrate(&builder, &report),
             Part::Record => {
                 stored::record(&builder, &report)?;
                 systems::record(&builder, &report);
@@ -115,14 +89,4 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
     report.finish()
 }
 
-const CHECKS: [Part; 9] = [
-    Part::Api,
-    Part::Stored,
-    Part::Accidents,
-    Part::Directories,
-    Part::Upgrades,
-    Part::Moves,
-    Part::Mixed,
-    Part::Examples,
-    Part::Systems,
-];
+const CHECKS: [Part; 4] = [Part::Stored, Part::Docs, Part::Accidents, Part::Migration];

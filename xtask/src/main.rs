@@ -232,7 +232,7 @@ mod tests {
             "mutants wal",
             "compat",
             "compat stored",
-            "compat upgrades --only shards",
+            "compat accidents --only shards",
             "compat record",
             "book",
             "book --check",

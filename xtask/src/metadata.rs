@@ -51,6 +51,8 @@ pub struct Target {
     pub name: String,
     /// The kinds, such as `example`.
     pub kind: Vec<String>,
+    /// The file at its root.
+    pub src_path: PathBuf,
 }
 
 impl Metadata {

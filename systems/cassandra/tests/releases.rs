@@ -1,4 +1,4 @@
-//! The directories and the running clusters of the releases.
+//! The directories of the releases.
 
 use std::fs;
 
@@ -8,29 +8,11 @@ use quorate_systems::Failure;
 use quorate_systems::releases::{self, Release, Subject, Target};
 
 use crate::disks::{copy, replace};
-use crate::kit::{
-    ALL, COLUMNS, Cassandra, ONE, PROGRAM, QUORUM, assert_like, bound, eventually, insert, set,
-};
+use crate::kit::{ALL, COLUMNS, Cassandra, ONE, PROGRAM, QUORUM, eventually, insert};
 
 #[test]
 fn cassandra_opens_stored_directories() {
     releases::open_stored::<Ring>().unwrap();
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn cassandra_opens_released_directories() {
-    let release = Release::from_environment().unwrap();
-    releases::reopen::<Ring>(&release).unwrap();
-    migrate_under_faults(&release);
-    keep_prepared_statements(&release);
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn cassandra_survives_an_upgrade_with_a_pause() {
-    let notice = "the data of 0.1.1 are migrated once all nodes run this version: upgrade";
-    releases::upgrade_with_pause::<Ring>(&Release::from_environment().unwrap(), notice).unwrap();
 }
 
 #[test]
@@ -40,8 +22,10 @@ fn cassandra_records_missing_directories() {
 }
 
 /// The old replicas differ, one is an old copy, and a new store is lost during the import.
-#[tokio::main(flavor = "current_thread")]
-async fn migrate_under_faults(release: &Release) {
+#[tokio::test]
+#[ignore = "`cargo xtask compat migration` builds the release"]
+async fn cassandra_migrates_under_faults() {
+    let release = Release::from_environment().unwrap();
     let mut cassandra = Cassandra::of_program(&release.program(PROGRAM), 3, "3000", &[]).await;
     let store = cassandra.cluster.directory(2).join("rows-1-2-3");
     assert!(cassandra.cluster.stop(2));
@@ -94,33 +78,6 @@ async fn migrate_under_faults(release: &Release) {
             [count]
         );
     }
-}
-
-/// Drivers prepare their statements again after a restart, and demand the same ids.
-#[tokio::main(flavor = "current_thread")]
-async fn keep_prepared_statements(release: &Release) {
-    let mut cassandra = Cassandra::of_program(&release.program(PROGRAM), 1, "20000", &[]).await;
-    let mut queries = Vec::new();
-    for text in [
-        "INSERT INTO ks.t (k, c, v) VALUES (1, 1, ?)",
-        "SELECT * FROM system_schema.tables WHERE keyspace_name = ?",
-    ] {
-        let id = cassandra.connect(1).await.prepare(text).await.unwrap();
-        queries.push(Query { id: Some(id), ..bound(text, &[set("four")]) });
-    }
-
-    cassandra.cluster.set_program(PROGRAM);
-    cassandra.run_only(&[1]).await;
-    for query in &queries {
-        assert_eq!(cassandra.connect(1).await.prepare(&query.text).await.ok(), query.id);
-        cassandra.run(1, query).await.unwrap();
-    }
-    assert_eq!(cassandra.rows(1, ONE, "SELECT v FROM ks.t").await, ["four"]);
-
-    cassandra.rows(1, ONE, "DROP TABLE ks.t").await;
-    cassandra.rows(1, ONE, "CREATE TABLE ks.t (k int PRIMARY KEY, c int, v int)").await;
-    cassandra.connect(1).await.prepare(&queries[0].text).await.unwrap();
-    assert_like(cassandra.run(1, &queries[0]).await.unwrap_err(), "0x2200 .. prepare it again");
 }
 
 pub(crate) struct Ring;

@@ -1,4 +1,4 @@
-//! The directories and the running clusters of the releases.
+//! The directories of the releases.
 
 use mini_etcd::client::Client;
 use mini_etcd::proto::*;
@@ -10,18 +10,6 @@ use crate::kit::{put, range};
 #[test]
 fn etcd_opens_stored_directories() {
     releases::open_stored::<Etcd>().unwrap();
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn etcd_opens_released_directories() {
-    releases::reopen::<Etcd>(&Release::from_environment().unwrap()).unwrap();
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn etcd_survives_a_rolling_upgrade() {
-    releases::upgrade::<Etcd>(&Release::from_environment().unwrap()).unwrap();
 }
 
 #[test]

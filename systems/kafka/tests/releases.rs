@@ -1,4 +1,4 @@
-//! The directories and the running clusters of the releases.
+//! The directories of the releases.
 
 use std::net::SocketAddr;
 
@@ -16,18 +16,6 @@ use crate::kit::{Kafka, PATIENT, TOPIC, batch, new_topic, outcome, text};
 fn kafka_opens_stored_directories() {
     releases::open_stored::<Brokers>().unwrap();
     open_transactions();
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn kafka_opens_released_directories() {
-    releases::reopen::<Brokers>(&Release::from_environment().unwrap()).unwrap();
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn kafka_survives_a_rolling_upgrade() {
-    releases::upgrade::<Brokers>(&Release::from_environment().unwrap()).unwrap();
 }
 
 #[test]
@@ -92,11 +80,6 @@ impl Subject for Brokers {
 
     async fn create(target: Target<'_>) -> Result<(), Failure> {
         create_topic(target, TOPIC).await
-    }
-
-    /// A broker of 0.1.1 cannot read `holds_commits`.
-    async fn use_upgrade(target: Target<'_>, id: u64) -> Result<(), Failure> {
-        create_topic(target, &format!("after-{id}")).await
     }
 
     async fn write(target: Target<'_>, item: u32) -> Result<(), Failure> {

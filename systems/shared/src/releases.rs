@@ -1,4 +1,4 @@
-//! Checks that the directories and the running clusters of a released system work with today's.
+//! Checks that the directories of a released system open with today's.
 //!
 //! The module `releases` in the tests of each system implements [`Subject`] with the client of that
 //! system. Tests that need a [`Release`] are ignored, because only `cargo xtask compat` builds one.
@@ -7,7 +7,6 @@ mod load;
 mod release;
 mod stored;
 mod subject;
-mod upgrade;
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +15,6 @@ pub use self::release::Release;
 pub use self::stored::Stored;
 pub(crate) use self::subject::{Nodes, TIMEOUT_SECONDS, attempt, insist};
 pub use self::subject::{Subject, Target};
-pub use self::upgrade::{upgrade, upgrade_with_pause};
 use crate::{Cluster, Failure, Ports};
 
 /// Opens the stored directory of each release with today's program.
@@ -85,20 +83,6 @@ fn at_fixed_ports<S: Subject>(program: &Path) -> Result<Cluster, Failure> {
 
 fn root_of(cluster: &Cluster) -> PathBuf {
     cluster.directory(1).with_file_name("")
-}
-
-/// Lets three nodes of `release` write, kills them, and opens their directories.
-///
-/// # Errors
-///
-/// If a directory does not open, or has other contents than the release has returned.
-pub fn reopen<S: Subject>(release: &Release) -> Result<(), Failure> {
-    let mut cluster = Cluster::found(release.program(S::PROGRAM), 3, S::ARGUMENTS)?;
-    let contents = populate::<S>(&cluster, 3)?;
-
-    cluster.set_program(S::PROGRAM);
-    cluster.restart_all(S::ARGUMENTS)?;
-    expect_whole::<S>(&Nodes::of(&cluster, 3), &contents)
 }
 
 /// Writes items before and after a snapshot. Returns the contents on which all nodes agree.

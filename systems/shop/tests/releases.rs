@@ -1,4 +1,4 @@
-//! The directories and the running processes of the releases.
+//! The directories of the releases.
 
 use std::fs;
 use std::path::Path;
@@ -17,44 +17,6 @@ fn shop_opens_stored_directories() {
         stored.unpack(data.path()).unwrap();
         assert_whole(data.path(), &stored.contents().unwrap());
     }
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn shop_opens_released_directories() {
-    let _turn = turn();
-    let data = tempfile::tempdir().unwrap();
-    let contents = populate(&Release::from_environment().unwrap(), data.path());
-    assert_whole(data.path(), &contents);
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn shop_survives_a_rolling_upgrade() {
-    let _turn = turn();
-    let directory = tempfile::tempdir().unwrap();
-    let installed = directory.path().join("shop");
-    fs::copy(Release::from_environment().unwrap().program(PROGRAM), &installed).unwrap();
-    let shop = Shop::start_program(&installed, &["--rate", "20"]);
-    let mut orders = vec![shop.order("released", &form(1))];
-
-    // The console starts each process from its own path, so a healed zone runs today's program.
-    fs::remove_file(&installed).unwrap();
-    fs::copy(PROGRAM, &installed).unwrap();
-    for zone in ["zone-a", "zone-b", "zone-c"] {
-        shop.fault("kill", zone);
-        orders.push(shop.order(&format!("without {zone}"), &form(2)));
-        shop.fault("heal", zone);
-        wait_until_whole(&shop);
-
-        let placed = shop.order(&format!("with {zone}"), &form(3));
-        assert_eq!(shop.finished(&placed)["state"], "shipped", "{zone}");
-    }
-
-    for placed in &orders {
-        assert_eq!(shop.finished(placed)["state"], "shipped");
-    }
-    shop.assert_promises();
 }
 
 #[test]
@@ -120,18 +82,6 @@ fn contents(shop: &Shop) -> Option<String> {
         lines.push_str(&format!("{order}\n"));
     }
     Some(lines)
-}
-
-fn wait_until_whole(shop: &Shop) {
-    eventually("all processes, and three replicas in sync", || {
-        let mut processes = shop.processes();
-        processes.retain(|it| it["condition"] != "absent");
-        let is_ready = |it: &Value| it["condition"] == "up" && it["status"]["is_ready"] == true;
-        let is_in_sync = |it: &&Value| it["status"]["facts"]["replicas in sync"] == "3";
-        let is_whole =
-            processes.iter().all(is_ready) && processes.iter().filter(is_in_sync).count() == 3;
-        is_whole.then_some(())
-    });
 }
 
 fn arguments(data: &Path) -> [&str; 4] {

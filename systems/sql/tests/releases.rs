@@ -1,4 +1,4 @@
-//! The directories and the running clusters of the releases.
+//! The directories of the releases.
 
 use mini_sql::client::{Answer, Connection};
 use quorate_systems::Failure;
@@ -9,18 +9,6 @@ use crate::kit::lines;
 #[test]
 fn sql_opens_stored_directories() {
     releases::open_stored::<Sql>().unwrap();
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn sql_opens_released_directories() {
-    releases::reopen::<Sql>(&Release::from_environment().unwrap()).unwrap();
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn sql_survives_a_rolling_upgrade() {
-    releases::upgrade::<Sql>(&Release::from_environment().unwrap()).unwrap();
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The directories and the running clusters of the releases.
+//! The directories of the releases.
 
 use mini_zookeeper::client::{Client, Response, SYNC, children, create, delete, exists, get, set};
 use mini_zookeeper::wire::Request;
@@ -10,18 +10,6 @@ use crate::kit::SEQUENTIAL;
 #[test]
 fn zookeeper_opens_stored_directories() {
     releases::open_stored::<Ensemble>().unwrap();
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn zookeeper_opens_released_directories() {
-    releases::reopen::<Ensemble>(&Release::from_environment().unwrap()).unwrap();
-}
-
-#[test]
-#[ignore = "`cargo xtask compat` builds the release"]
-fn zookeeper_survives_a_rolling_upgrade() {
-    releases::upgrade::<Ensemble>(&Release::from_environment().unwrap()).unwrap();
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! The command line. Its options are those of `kv node`.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use clap::Parser;
 use quorate::{Host, NodeId};
@@ -54,12 +53,6 @@ pub(crate) struct Arguments {
     /// Sets the field of this name in the settings of the host.
     #[arg(long)]
     pub(crate) bootstrap: bool,
-    /// Sets `data` in the settings of the part.
-    #[arg(long)]
-    pub(crate) part_data: Option<PathBuf>,
-    /// Sets the field of this name in the settings of the part.
-    #[arg(long, value_delimiter = ',', value_parser = parse_peer)]
-    pub(crate) former_peers: Vec<(NodeId, String)>,
 }
 
 impl Arguments {

@@ -1,9 +1,8 @@
-//! `ConsistentCore`, with further requests for its locks.
+//! `ConsistentCore`.
 
 use std::cmp::Ordering;
 
-use quorate_coordination::{Compare, ConsistentCore, Lock, Txn};
-use tokio::sync::Mutex;
+use quorate_coordination::{Compare, ConsistentCore, Txn};
 
 use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result};
 use crate::arguments::Arguments;
@@ -11,7 +10,6 @@ use crate::raft;
 
 pub(crate) struct Keys {
     pub(crate) core: ConsistentCore,
-    held: Mutex<Option<Lock>>,
 }
 
 impl Adapter for Keys {
@@ -20,7 +18,7 @@ impl Adapter for Keys {
             Some((host, name)) => ConsistentCore::on(host, name).await?,
             None => ConsistentCore::start(arguments.raft_config()).await?,
         };
-        Ok(Self { core, held: Mutex::new(None) })
+        Ok(Self { core })
     }
 
     async fn write(&self, key: &str, value: Option<&str>) -> Result {
@@ -55,44 +53,6 @@ impl Adapter for Keys {
     }
 
     async fn answer(&self, words: &[&str]) -> Result<String> {
-        match *words {
-            ["lock", name] => {
-                let lock = self.core.lock(name).await?;
-                let token = lock.token().0;
-                *self.held.lock().await = Some(lock);
-                Ok(token.to_string())
-            }
-            ["lock-and-unlock", name] => {
-                let lock = self.core.lock(name).await?;
-                let token = lock.token().0;
-                lock.unlock().await?;
-                Ok(token.to_string())
-            }
-            ["write-under-lock"] => {
-                self.write_under_lock().await?;
-                Ok(String::new())
-            }
-            ["unlock"] => {
-                let lock = self.held.lock().await.take().ok_or("no lock is held")?;
-                lock.unlock().await?;
-                Ok(String::new())
-            }
-            _ => raft::answer!(self.core.node(), words),
-        }
-    }
-}
-
-impl Keys {
-    /// Fails unless both this process and the store consider the lock held.
-    async fn write_under_lock(&self) -> Result {
-        let held = self.held.lock().await;
-        let lock = held.as_ref().ok_or("no lock is held")?;
-        tokio::select! {
-            biased;
-            () = lock.lost() => Err("the holder has lost its lock".into()),
-            applied = self.core.txn(Txn::under(lock).put("guarded", "")) => {
-                if applied?.succeeded { Ok(()) } else { Err("the lock has ended".into()) }
-            }
-        }
+        raft::answer!(self.core.node(), words)
     }
 }

@@ -24,8 +24,6 @@ pub(crate) async fn start(arguments: &Arguments) -> Result {
     };
     let part = config.parts.entry(name.clone()).or_default();
     part.accept_lost_records = arguments.accept_lost_records;
-    part.data.clone_from(&arguments.part_data);
-    part.former_peers = arguments.former_peers.iter().cloned().collect();
 
     if arguments.recover {
         Host::builder(config.clone()).recover(Some(arguments.node()), &[])?;

@@ -13,7 +13,6 @@ mod nested;
 mod node;
 mod on_disk;
 mod participant;
-mod pool;
 mod raft;
 mod raft_store;
 // `cargo xtask compat record` adds this feature to the copy that it builds with released crates.
@@ -94,7 +93,6 @@ async fn start(entry_point: &str, arguments: &Arguments) -> Result<Box<dyn Servi
         "participant" => Box::new(participant::Copies::start(arguments).await?),
         "replica" => Box::new(replica::Log::start(arguments).await?),
         "store" => Box::new(store::Quorums::start(arguments).await?),
-        "pool" | "encrypted-pool" => Box::new(pool::Gossip::start(arguments).await?),
         "database" => Box::new(database::Requests::start(arguments).await?),
         "database-workflows" => Box::new(workflows::InDatabase::start(arguments).await?),
         "workflows" => Box::new(workflows::Local::start(arguments).await?),

@@ -19,7 +19,6 @@ use super::build::Builder;
 use super::cases::{Case, Report};
 use super::entry_point;
 use super::program::{Hosting, Program};
-use super::release::Release;
 
 /// How an entry point treats a directory that has gone back.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -134,7 +133,7 @@ fn cases(report: &Report<'_>, accident: &Accident, hosting: Hosting) -> Vec<Case
         if defense.is_some_and(|it| (accident.applies_to)(entry_point.name, it))
             && report.wants(&name)
         {
-            cases.push(Case { name, entry_point, release: Release::V0_1_1 });
+            cases.push(Case { name, entry_point });
         }
     }
     cases

@@ -3,14 +3,13 @@
 //! All builds keep their intermediate files in the target directory of the workspace, so that they
 //! share the dependencies. Cargo identifies a package by its name, its version and its path within
 //! its workspace. Each copy of released sources therefore gets a version of its own, such as
-//! `0.1.0+6f20824.source`.
+//! `0.1.2+d9b9b5a3.source`.
 
 use std::env::consts::EXE_SUFFIX;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::files::{self, succeed};
-use super::manifest;
 use super::release::Release;
 use crate::shell;
 
@@ -28,9 +27,9 @@ pub(super) struct Build {
 }
 
 impl Builder<'_> {
-    /// Builds `kv`, `member` and `linearizable` with today's crates.
+    /// Builds `kv` and `member` with today's crates.
     pub(super) fn today(&self) -> Result<Build, String> {
-        let names = ["kv", "member", "linearizable"];
+        let names = ["kv", "member"];
         let mut cargo = shell::cargo(self.root);
         // With `--workspace`, the libraries have the features of `cargo test --workspace`.
         cargo.args(["build", "--quiet", "--workspace", "--features", "quorate-compat/programs"]);
@@ -48,18 +47,32 @@ impl Builder<'_> {
         Ok(copied)
     }
 
-    /// Builds `kv` and, if `release` has `Node`, today's source of `member` with its crates.
-    pub(super) fn released(&self, release: Release) -> Result<Build, String> {
-        let workspace = self.export(release, "source")?;
-        let mut cargo = self.cargo(&workspace);
-        cargo.args(["build", "--quiet", "--workspace", "--example", "kv"]);
-        if release >= Release::V0_1_0 {
-            self.add_member(release, &workspace)?;
-            cargo.args(["--example", "member", "--features", "quorate-compat/programs"]);
-        }
+    /// Builds the `kv` of the last release, and today's source of `member` with its crates. This
+    /// works only until today's API changes.
+    pub(super) fn recorder(&self) -> Result<Build, String> {
+        let workspace = self.export(Release::LAST, "source")?;
+        let ours = self.root.join("xtask/compat");
+        let theirs = workspace.join("xtask/compat");
+        files::copy(&ours.join("member"), &theirs.join("member"))?;
 
+        let features = "programs = [\"released\"]\nreleased = []";
+        let manifest = files::read(&ours.join("Cargo.toml"))?.replace("programs = []", features);
+        files::write(&theirs.join("Cargo.toml"), &manifest)?;
+        self.released(&workspace, Release::LAST, "quorate-compat/programs")
+    }
+
+    /// Builds `kv` and `member` in the exported `workspace` of `release`.
+    pub(super) fn released(
+        &self,
+        workspace: &Path,
+        release: Release,
+        feature: &str,
+    ) -> Result<Build, String> {
+        let mut cargo = self.cargo(workspace);
+        cargo.args(["build", "--quiet", "--workspace", "--features", feature]);
+        cargo.args(["--example", "kv", "--example", "member"]);
         succeed(&mut cargo).map_err(|why| format!("{release} does not build: {why}"))?;
-        Ok(Build { release: Some(release), directory: executables(&workspace).join("examples") })
+        Ok(Build { release: Some(release), directory: executables(workspace).join("examples") })
     }
 
     /// Writes the files of `release` into a new directory for one `purpose`, and returns it. They
@@ -75,11 +88,7 @@ impl Builder<'_> {
         succeed(&mut git).map_err(|why| format!("cannot export {release}; fetch it: {why}"))?;
         succeed(Command::new("tar").current_dir(&workspace).arg("-xf").arg(&archive))?;
 
-        let today = files::read(&self.root.join("Cargo.toml"))?;
-        files::edit(&workspace.join("Cargo.toml"), |text| {
-            let text = manifest::with_metadata(text, &format!("{release}.{purpose}"));
-            manifest::with_profiles_of(&text, &today)
-        })?;
+        self.share_dependencies(&workspace, "Cargo.toml", &format!("{release}.{purpose}"))?;
         Ok(workspace)
     }
 
@@ -94,26 +103,19 @@ impl Builder<'_> {
         cargo
     }
 
-    fn add_member(&self, release: Release, workspace: &Path) -> Result<(), String> {
-        let theirs = workspace.join("xtask/compat");
-        if release == Release::LAST {
-            let ours = self.root.join("xtask/compat");
-            files::copy(&ours.join("member"), &theirs.join("member"))?;
-            let manifest = files::read(&ours.join("Cargo.toml"))?;
-            let features = "programs = [\"released\"]\nreleased = []";
-            let manifest = manifest.replace("programs = []", features);
-            return files::write(&theirs.join("Cargo.toml"), &manifest);
-        }
-
-        let ours = self.export(Release::LAST, "member")?.join("xtask/compat");
-        files::copy(&ours.join("member"), &theirs.join("member"))?;
-        if release > Release::V0_1_0 {
-            return files::copy(&ours.join("Cargo.toml"), &theirs.join("Cargo.toml"));
-        }
-
-        files::copy(&ours.join("0.1.0.toml"), &theirs.join("Cargo.toml"))?;
-        files::edit(&workspace.join("Cargo.toml"), |text| {
-            manifest::with_members(text, |members| members.push("xtask/compat"))
+    /// Adds `metadata` to the version in a `manifest` of `workspace`, and gives it today's profiles.
+    /// With other profiles, cargo would build the dependencies again.
+    pub(super) fn share_dependencies(
+        &self,
+        workspace: &Path,
+        manifest: &str,
+        metadata: &str,
+    ) -> Result<(), String> {
+        let mut today = files::read_toml(&self.root.join(manifest))?;
+        files::edit_toml(&workspace.join(manifest), |released| {
+            released.extend(today.remove_entry("profile"));
+            let version = &mut released["workspace"]["package"]["version"];
+            *version = format!("{}+{metadata}", version.as_str().unwrap_or_default()).into();
         })
     }
 }

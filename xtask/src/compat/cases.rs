@@ -1,15 +1,12 @@
 //! Chooses the cases, runs them, and collects their failures.
 
-use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use super::build::{Build, Builder};
+use super::build::Builder;
 use super::cluster::Cluster;
-use super::entry_point::{self, EntryPoint};
+use super::entry_point::EntryPoint;
 use super::files;
-use super::program::Program;
-use super::release::Release;
 
 /// The outcomes of the cases so far.
 pub(super) struct Report<'a> {
@@ -24,17 +21,10 @@ struct Outcomes {
     failed: Vec<String>,
 }
 
-/// One check of one entry point of one release.
+/// One check of one entry point.
 pub(super) struct Case {
     pub(super) name: String,
     pub(super) entry_point: EntryPoint,
-    pub(super) release: Release,
-}
-
-/// The programs that some cases need.
-pub(super) struct Builds {
-    today: Build,
-    released: BTreeMap<Release, Build>,
 }
 
 impl<'a> Report<'a> {
@@ -62,20 +52,6 @@ impl<'a> Report<'a> {
                 self.outcomes().failed.push(name.to_owned());
             }
         }
-    }
-
-    /// Returns the chosen cases of `check`, one for each release of each entry point.
-    pub(super) fn cases(&self, check: &str) -> Vec<Case> {
-        let mut cases = Vec::new();
-        for entry_point in entry_point::ALL {
-            for release in entry_point.since.and_later() {
-                let name = format!("{check} {} of {release}", entry_point.name);
-                if self.wants(&name) {
-                    cases.push(Case { name, entry_point, release });
-                }
-            }
-        }
-        cases
     }
 
     /// Runs `check` with a new cluster for each case, several at a time.
@@ -126,27 +102,6 @@ impl<'a> Report<'a> {
 
     fn outcomes(&self) -> MutexGuard<'_, Outcomes> {
         self.outcomes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Builds {
-    /// Builds today's programs, and those of the releases of `cases`.
-    pub(super) fn of(builder: &Builder<'_>, cases: &[Case]) -> Result<Self, String> {
-        let mut released = BTreeMap::new();
-        for release in Release::ALL {
-            if cases.iter().any(|case| case.release == release) {
-                released.insert(release, builder.released(release)?);
-            }
-        }
-        Ok(Self { today: builder.today()?, released })
-    }
-
-    pub(super) fn released(&self, case: &Case) -> Program<'_> {
-        Program::new(case.entry_point, &self.released[&case.release])
-    }
-
-    pub(super) const fn today(&self, case: &Case) -> Program<'_> {
-        Program::new(case.entry_point, &self.today)
     }
 }
 

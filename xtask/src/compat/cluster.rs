@@ -12,8 +12,7 @@ use serde::Deserialize;
 
 use super::entry_point::{EntryPoint, KV, Kind};
 use super::files;
-use super::program::{Hosting, Program};
-use super::release::Release;
+use super::program::Program;
 
 /// Nodes that are numbered from 1. Dropping it kills all of them.
 pub(super) struct Cluster<'a> {
@@ -24,7 +23,7 @@ pub(super) struct Cluster<'a> {
     /// The parent of the directories and the output of the nodes.
     pub(super) directory: PathBuf,
     pub(super) database: Option<Server>,
-    /// For each node, its ports for peers, for clients, and for the host onto which it moves.
+    /// For each node, its ports for peers and for clients.
     ports: BTreeMap<u64, Ports>,
     /// If set, the ports for peers, in the order of the nodes.
     fixed_ports: Option<Ports>,
@@ -38,7 +37,6 @@ struct Node<'a> {
 /// The part of the status that all programs with Raft print.
 #[derive(Debug, Deserialize)]
 pub(super) struct Status {
-    pub(super) leader: Option<u64>,
     pub(super) commit_index: u64,
     pub(super) snapshot_index: u64,
     pub(super) members: String,
@@ -74,7 +72,7 @@ impl<'a> Cluster<'a> {
     pub(super) fn reserve_ports(&mut self, count: u64) -> Result<(), String> {
         let last = self.ports.keys().rfind(|node| **node != CLONE).copied();
         for node in last.unwrap_or(0) + 1..=count {
-            self.ports.insert(node, Ports::reserve(3).map_err(|error| error.to_string())?);
+            self.ports.insert(node, Ports::reserve(2).map_err(|error| error.to_string())?);
         }
         Ok(())
     }
@@ -112,7 +110,7 @@ impl<'a> Cluster<'a> {
         original: u64,
         program: Program<'a>,
     ) -> Result<(), String> {
-        self.ports.insert(CLONE, Ports::reserve(3).map_err(|error| error.to_string())?);
+        self.ports.insert(CLONE, Ports::reserve(2).map_err(|error| error.to_string())?);
         self.spawn(CLONE, program, self.command(CLONE, original, program))
     }
 
@@ -141,10 +139,6 @@ impl<'a> Cluster<'a> {
     /// Sends a request to one node, with the client of its version.
     pub(super) fn request(&self, node: u64, words: &[&str]) -> Result<String, String> {
         let program = Program { entry_point: self.entry_point, ..self.running[&node].program };
-        if program.build.release == Some(Release::First) && words != ["status"] {
-            // These nodes forward nothing, so their client must find the leader.
-            return program.request(&self.endpoints().join(","), words);
-        }
         program.request(&self.endpoint(node), words)
     }
 
@@ -206,11 +200,6 @@ impl<'a> Cluster<'a> {
         self.running.keys().copied().collect()
     }
 
-    /// Returns the addresses of the running nodes for clients.
-    pub(super) fn endpoints(&self) -> Vec<String> {
-        self.running.keys().map(|node| self.endpoint(*node)).collect()
-    }
-
     /// Returns the address of a node for clients.
     pub(super) fn endpoint(&self, node: u64) -> String {
         self.ports[&node].addresses()[CLIENT_PORT].to_string()
@@ -229,26 +218,13 @@ impl<'a> Cluster<'a> {
         self.data(node).join(self.entry_point.name)
     }
 
-    /// Returns the directory of the host onto which a node moves.
-    pub(super) fn moved_data(&self, node: u64) -> PathBuf {
-        self.directory.join(format!("host-of-n{node}"))
-    }
-
     /// Returns the command for a process with the ports and the directory of `node`, and this `id`.
     fn command(&self, node: u64, id: u64, program: Program<'a>) -> Command {
         let mut command = program.node();
-        let has_moved = matches!(program.hosting, Hosting::Moving | Hosting::Moved);
-        let port = if has_moved { MOVED_PORT } else { PEER_PORT };
-        command.args(["--id", &id.to_string(), "--peers", &self.peers(node, id, port)]);
-        if program.hosting == Hosting::Moving {
-            command.args(["--former-peers", &self.peers(node, id, PEER_PORT)]);
-            command.arg("--part-data").arg(self.data(node));
-        }
-
+        command.args(["--id", &id.to_string(), "--peers", &self.peers(node, id)]);
         command.args(["--client", &self.endpoint(node), "--data"]);
         match &self.database {
             Some(server) => command.arg(server.url("postgres")),
-            None if has_moved => command.arg(self.moved_data(node)),
             None => command.arg(self.data(node)),
         };
         if id <= FOUNDERS_MAX {
@@ -260,16 +236,12 @@ impl<'a> Cluster<'a> {
         command
     }
 
-    /// Lists one `port` of each node. The process `node` takes the place of `id`.
-    fn peers(&self, node: u64, id: u64, port: usize) -> String {
+    /// Lists the address of each node. The process `node` takes the place of `id`.
+    fn peers(&self, node: u64, id: u64) -> String {
         let mut peers = Vec::new();
         for peer in self.ports.keys().filter(|peer| **peer != CLONE) {
             let process = if *peer == id { node } else { *peer };
-            let address = match port {
-                PEER_PORT => self.peer_address(process),
-                _ => self.ports[&process].addresses()[port].to_string(),
-            };
-            peers.push(format!("{peer}={address}"));
+            peers.push(format!("{peer}={}", self.peer_address(process)));
         }
         peers.join(",")
     }
@@ -316,7 +288,6 @@ pub(super) const CLONE: u64 = 99;
 
 const PEER_PORT: usize = 0;
 const CLIENT_PORT: usize = 1;
-const MOVED_PORT: usize = 2;
 
 const FOUNDERS_MAX: u64 = 3;
 

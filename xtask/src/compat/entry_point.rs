@@ -21,8 +21,6 @@ pub(super) enum Kind {
     Hosted,
     /// Members that keep everything in one PostgreSQL database.
     Database,
-    /// Members that store nothing.
-    Gossip,
     /// Each node has its own data, and no keys.
     Local,
 }
@@ -34,8 +32,7 @@ impl EntryPoint {
 
     /// Returns the entry point with this name.
     pub(super) fn named(name: &str) -> Self {
-        let mut known = ALL.into_iter().chain(ONLY_STORED);
-        known.find(|it| it.name == name).expect("the tables name only entry points")
+        ALL.into_iter().find(|it| it.name == name).expect("the tables name only entry points")
     }
 
     /// Returns whether it accepts `put`. The others accept `resume`.
@@ -46,47 +43,26 @@ impl EntryPoint {
     pub(super) fn can_change_members(self) -> bool {
         matches!(self.kind, Kind::Raft | Kind::Shards)
     }
-
-    /// Returns whether its adapter can start it as a part.
-    pub(super) fn runs_on_hosts(self) -> bool {
-        let has_directory = matches!(self.kind, Kind::Raft | Kind::Shards | Kind::Hosted);
-        has_directory && self != KV && self.name != "node-on-redb"
-    }
-
-    /// Returns whether the peers of a node rebuild its lost directory.
-    pub(super) fn can_rebuild(self) -> bool {
-        // The resource of a participant is not replicated.
-        matches!(self.kind, Kind::Raft | Kind::Shards | Kind::Hosted) && self != PARTICIPANT
-    }
 }
 
 pub(super) const KV: EntryPoint = EntryPoint::new("kv", Kind::Raft, Release::First);
-pub(super) const CONSISTENT_CORE: EntryPoint =
-    EntryPoint::new("consistent-core", Kind::Raft, Release::V0_1_0);
 pub(super) const REPLICA: EntryPoint = EntryPoint::new("replica", Kind::Hosted, Release::V0_1_1);
-const PARTICIPANT: EntryPoint = EntryPoint::new("participant", Kind::Hosted, Release::V0_1_1);
+const DATABASE_WORKFLOWS: EntryPoint =
+    EntryPoint::new("database-workflows", Kind::Database, Release::V0_1_2);
 
-pub(super) const ALL: [EntryPoint; 14] = [
+pub(super) const ALL: [EntryPoint; 20] = [
     KV,
     EntryPoint::new("node", Kind::Raft, Release::V0_1_0),
-    CONSISTENT_CORE,
+    EntryPoint::new("consistent-core", Kind::Raft, Release::V0_1_0),
     EntryPoint::new("node-on-redb", Kind::Raft, Release::V0_1_1),
     EntryPoint::new("work-queue", Kind::Raft, Release::V0_1_1),
     EntryPoint::new("shards", Kind::Shards, Release::V0_1_1),
     EntryPoint::new("replicated", Kind::Hosted, Release::V0_1_1),
     EntryPoint::new("register", Kind::Hosted, Release::V0_1_1),
-    PARTICIPANT,
+    EntryPoint::new("participant", Kind::Hosted, Release::V0_1_1),
     REPLICA,
     EntryPoint::new("store", Kind::Hosted, Release::V0_1_1),
     EntryPoint::new("database", Kind::Database, Release::V0_1_1),
-    EntryPoint::new("pool", Kind::Gossip, Release::V0_1_1),
-    EntryPoint::new("encrypted-pool", Kind::Gossip, Release::V0_1_1),
-];
-
-const DATABASE_WORKFLOWS: EntryPoint =
-    EntryPoint::new("database-workflows", Kind::Database, Release::V0_1_2);
-
-pub(super) const ONLY_STORED: [EntryPoint; 8] = [
     EntryPoint::new("nested-options", Kind::Raft, Release::V0_1_2),
     DATABASE_WORKFLOWS,
     EntryPoint::new("workflows", Kind::Local, Release::V0_1_2),

@@ -2,8 +2,10 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use toml::Table;
 
 pub(super) fn read(path: &Path) -> Result<String, String> {
     fs::read_to_string(path).map_err(|error| describe(path, &error))
@@ -14,8 +16,25 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), String> {
     fs::write(path, text).map_err(|error| describe(path, &error))
 }
 
-pub(super) fn edit(path: &Path, change: impl FnOnce(&str) -> String) -> Result<(), String> {
-    write(path, &change(&read(path)?))
+pub(super) fn read_toml(path: &Path) -> Result<Table, String> {
+    read(path)?.parse().map_err(|error| format!("{}: {error}", path.display()))
+}
+
+pub(super) fn edit_toml(path: &Path, change: impl FnOnce(&mut Table)) -> Result<(), String> {
+    let mut table = read_toml(path)?;
+    change(&mut table);
+    write(path, &table.to_string())
+}
+
+/// Returns the sorted paths in `directory`.
+pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
+    let fail = |error| describe(directory, &error);
+    let mut paths = Vec::new();
+    for entry in fs::read_dir(directory).map_err(fail)? {
+        paths.push(entry.map_err(fail)?.path());
+    }
+    paths.sort();
+    Ok(paths)
 }
 
 /// Copies a file or a directory. The copies keep their times, so cargo does not build them again.

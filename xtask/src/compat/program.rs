@@ -30,10 +30,6 @@ pub(super) enum Hosting {
     Hosted,
     /// Like `Hosted`, with `bootstrap`.
     Bootstrapping,
-    /// On a host with a new directory and a new port. The part keeps the former ones.
-    Moving,
-    /// On that host, without the former directory and port.
-    Moved,
 }
 
 impl<'a> Program<'a> {
@@ -67,17 +63,14 @@ impl<'a> Program<'a> {
             }
             match self.hosting {
                 Hosting::Alone => {}
-                Hosting::Hosted | Hosting::Moved => _ = command.arg("--on-host"),
-                Hosting::Bootstrapping | Hosting::Moving => {
-                    command.args(["--on-host", "--bootstrap"]);
-                }
+                Hosting::Hosted => _ = command.arg("--on-host"),
+                Hosting::Bootstrapping => _ = command.args(["--on-host", "--bootstrap"]),
             }
             command
         }
     }
 
-    /// Sends a request, such as `put key value`, and returns the answer. `kv` accepts a list of
-    /// endpoints.
+    /// Sends a request, such as `put key value`, and returns the answer.
     pub(super) fn request(self, endpoint: &str, words: &[&str]) -> Result<String, String> {
         let answer = if self.entry_point == KV {
             self.run_client(endpoint, words)

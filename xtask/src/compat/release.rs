@@ -5,7 +5,7 @@ use std::fmt;
 /// Later releases are greater.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Release {
-    /// The predecessor of 0.1.0. Its clusters are stopped for an upgrade.
+    /// The predecessor of 0.1.0.
     First,
     V0_1_0,
     V0_1_1,

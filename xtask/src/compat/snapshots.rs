@@ -16,7 +16,7 @@ pub(super) fn provoke(cluster: &Cluster<'_>) -> Result<(), String> {
         Kind::Hosted => fill_until_first_segment_is_removed(cluster),
         // Their `fill` returns after a split.
         Kind::Shards => cluster.insist(&["fill"]).map(drop),
-        Kind::Database | Kind::Gossip | Kind::Local => Ok(()),
+        Kind::Database | Kind::Local => Ok(()),
     }
 }
 

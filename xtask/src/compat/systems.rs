@@ -1,16 +1,11 @@
-//! Builds the released systems, and passes them to the module `releases` of each system's tests.
-//!
-//! The tests of each system have its client. The scenarios are in
-//! `systems/shared/src/releases.rs`.
+//! Runs the tests in the module `releases` of each system, which has its client.
 
 use std::cell::OnceCell;
-use std::ffi::OsStr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::build::{Builder, executables};
 use super::cases::Report;
-use super::files::{self, succeed};
-use super::manifest;
+use super::files::succeed;
 use super::release::Release;
 use crate::shell;
 
@@ -18,52 +13,48 @@ use crate::shell;
 pub(super) fn open_stored(builder: &Builder<'_>, report: &Report<'_>) {
     for system in SYSTEMS {
         report.run(&format!("stored system {system}"), || {
-            test(builder, system, &["opens_stored_directories"], &[])
+            test(builder, system, "opens_stored_directories", None)
         });
     }
 }
 
-pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) {
-    run(builder, report, "system", |system| match system {
-        "cassandra" => &["opens_released_directories", "survives_an_upgrade_with_a_pause"],
-        _ => &["opens_released_directories", "survives_a_rolling_upgrade"],
+/// The old directories of mini-cassandra are imported by a protocol between the nodes, so this
+/// check needs a cluster of the release that wrote them.
+pub(super) fn migrate(builder: &Builder<'_>, report: &Report<'_>) {
+    let release = Release::V0_1_1;
+    report.run(&format!("migration of cassandra of {release}"), || {
+        let programs = build(builder, release)?;
+        test(builder, "cassandra", "migrates_under_faults", Some((release, &programs)))
     });
 }
 
 pub(super) fn record(builder: &Builder<'_>, report: &Report<'_>) {
-    run(builder, report, "record", |_| &["records_missing_directories"]);
-}
-
-/// Runs the tests of each system of each release.
-fn run(builder: &Builder<'_>, report: &Report<'_>, check: &str, tests_of: fn(&str) -> &[&str]) {
-    for release in Release::V0_1_1.and_later() {
-        // Nothing is built unless a system is chosen.
-        let programs = OnceCell::new();
-        for system in SYSTEMS {
-            report.run(&format!("{check} {system} of {release}"), || {
-                let programs = programs.get_or_init(|| build(builder, release)).clone()?;
-                let variables = [
-                    ("RELEASE", release.commit().as_ref()),
-                    ("RELEASED_PROGRAMS", programs.as_os_str()),
-                ];
-                test(builder, system, tests_of(system), &variables)
-            });
-        }
+    // Nothing is built unless a system is chosen.
+    let release = Release::LAST;
+    let programs = OnceCell::new();
+    for system in SYSTEMS {
+        report.run(&format!("record {system} of {release}"), || {
+            let programs = programs.get_or_init(|| build(builder, release)).clone()?;
+            test(builder, system, "records_missing_directories", Some((release, &programs)))
+        });
     }
 }
 
+/// Runs one test of `system`. `released` has a release, and the directory of its programs.
 fn test(
     builder: &Builder<'_>,
     system: &str,
-    tests: &[&str],
-    variables: &[(&str, &OsStr)],
+    test: &str,
+    released: Option<(Release, &Path)>,
 ) -> Result<String, String> {
-    let names = tests.iter().map(|test| format!("releases::{system}_{test}"));
     let mut cargo = shell::cargo(&builder.root.join("systems"));
-    cargo.envs(variables.iter().copied());
+    if let Some((release, programs)) = released {
+        cargo.env("RELEASE", release.commit()).env("RELEASED_PROGRAMS", programs);
+    }
     // The step of a merge that tests the systems has the same target directory.
     cargo.args(["test", "--quiet", "--workspace", "--test", "main", "--target-dir"]);
-    cargo.arg(builder.target).args(["--", "--include-ignored", "--exact"]).args(names);
+    cargo.arg(builder.target).args(["--", "--include-ignored", "--exact"]);
+    cargo.arg(format!("releases::{system}_{test}"));
     let output = cargo.output().map_err(|error| error.to_string())?;
 
     let printed = String::from_utf8_lossy(&output.stdout);
@@ -71,19 +62,17 @@ fn test(
         return Err(format!("{printed}{}", String::from_utf8_lossy(&output.stderr)));
     }
     // A name that matches no test is no error for cargo.
-    if shell::tests_run(&printed) != tests.len() as u64 {
-        return Err(format!("it lacks one of the tests {tests:?}"));
+    if shell::tests_run(&printed) != 1 {
+        return Err(format!("it lacks the test {test}"));
     }
-    Ok(tests.join(", ").replace('_', " "))
+    Ok(test.replace('_', " "))
 }
 
 /// Returns the directory with the programs of `release`.
 fn build(builder: &Builder<'_>, release: Release) -> Result<PathBuf, String> {
-    let workspace = builder.export(release, "systems")?.join("systems");
-    let today = files::read(&builder.root.join("systems/Cargo.toml"))?;
-    files::edit(&workspace.join("Cargo.toml"), |text| {
-        manifest::with_profiles_of(&manifest::with_metadata(text, release.commit()), &today)
-    })?;
+    let exported = builder.export(release, "systems")?;
+    builder.share_dependencies(&exported, "systems/Cargo.toml", release.commit())?;
+    let workspace = exported.join("systems");
 
     let mut cargo = builder.cargo(&workspace);
     // With `--examples`, the dependencies have the same features as in the tests.

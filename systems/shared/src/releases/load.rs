@@ -11,11 +11,9 @@ use super::subject::{Nodes, Subject, TIMEOUT_SECONDS, attempt, insist};
 use crate::Failure;
 
 pub(crate) struct Load {
-    pub(super) nodes: Nodes,
+    nodes: Nodes,
     next_item: AtomicU32,
     acknowledged: Mutex<Vec<u32>>,
-    /// Set during a check. Otherwise a slow check would leave more items for the next one.
-    is_paused: AtomicBool,
     is_stopped: AtomicBool,
 }
 
@@ -25,7 +23,6 @@ impl Load {
             nodes,
             next_item: AtomicU32::new(0),
             acknowledged: Mutex::default(),
-            is_paused: AtomicBool::new(false),
             is_stopped: AtomicBool::new(false),
         }
     }
@@ -53,15 +50,13 @@ impl Load {
             if self.is_stopped.load(Ordering::Relaxed) {
                 return;
             }
-            if !self.is_paused.load(Ordering::Relaxed) {
-                // Writes fail while a node is down. Only the acknowledged ones must stay.
-                _ = attempt(async || self.write::<S>(id).await);
-            }
+            // Writes fail while a node is down. Only the acknowledged ones must stay.
+            _ = attempt(async || self.write::<S>(id).await);
             wait::pause(PAUSE);
         }
     }
 
-    pub(super) async fn write<S: Subject>(&self, id: u64) -> Result<(), Failure> {
+    async fn write<S: Subject>(&self, id: u64) -> Result<(), Failure> {
         let item = self.next_item.fetch_add(1, Ordering::Relaxed);
         S::write(self.nodes.target(id), item).await?;
         self.acknowledged.lock().push(item);
@@ -77,17 +72,6 @@ impl Load {
             }
             Ok(())
         })
-    }
-
-    pub(super) fn expect_acknowledged<S: Subject>(&self) -> Result<(), String> {
-        self.is_paused.store(true, Ordering::Relaxed);
-        let items = self.acknowledged();
-        for id in self.nodes.ids() {
-            self.nodes.expect_items::<S>(id, &items)?;
-        }
-
-        self.is_paused.store(false, Ordering::Relaxed);
-        Ok(())
     }
 }
 

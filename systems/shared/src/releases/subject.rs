@@ -32,13 +32,6 @@ pub trait Subject {
     /// Stores the [`value`](Self::value) of an item.
     async fn write(target: Target<'_>, item: u32) -> Result<(), Failure>;
 
-    /// Makes a change whose stored form is new, at the upgraded node with the given id. Its peers
-    /// may still run the release.
-    #[expect(clippy::must_use_candidate, reason = "a future must be used anyway")]
-    async fn use_upgrade(_: Target<'_>, _: u64) -> Result<(), Failure> {
-        Ok(())
-    }
-
     /// Writes about half a MiB that compresses well, and removes it.
     #[expect(clippy::must_use_candidate, reason = "a future must be used anyway")]
     async fn fill(_: Target<'_>) -> Result<(), Failure> {

@@ -18,7 +18,7 @@ use crate::compat::release::Release;
 use crate::compat::snapshots;
 
 pub(in crate::compat) fn record(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), String> {
-    let released = builder.released(Release::LAST)?;
+    let released = builder.recorder()?;
     let all = Recording::all();
     let mut missing = Recording::all();
     missing.retain(|it| it.release == Release::LAST && !it.path(builder, "json").exists());

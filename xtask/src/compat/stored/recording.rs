@@ -44,7 +44,7 @@ struct Hosts {
 impl Recording {
     pub(super) fn all() -> Vec<Self> {
         let mut all = Vec::new();
-        for entry_point in entry_point::ALL.into_iter().chain(entry_point::ONLY_STORED) {
+        for entry_point in entry_point::ALL {
             for release in entry_point.since.and_later() {
                 for &ending in endings_of(entry_point, release) {
                     all.push(Self { release, ending, subject: entry_point.name, hosts: None });
@@ -73,11 +73,7 @@ impl Recording {
         let name_of = |it: &Self| format!("{verb} {} of {}", it.name(), it.release);
         let mut cases = Vec::new();
         for it in recordings.iter().filter(|it| report.wants(&name_of(it))) {
-            cases.push(Case {
-                name: name_of(it),
-                entry_point: it.first_part(),
-                release: it.release,
-            });
+            cases.push(Case { name: name_of(it), entry_point: it.first_part() });
         }
         report.run_clusters(builder, &cases, |case, cluster| {
             let recording = recordings.iter().find(|it| name_of(it) == case.name);
@@ -125,9 +121,6 @@ impl Recording {
 
 /// Returns the endings of an entry point that runs standalone.
 fn endings_of(entry_point: EntryPoint, release: Release) -> &'static [Ending] {
-    if entry_point.kind == Kind::Gossip {
-        return &[];
-    }
     if release < Release::V0_1_2 || entry_point == KV {
         return &[Ending::Killed];
     }
