@@ -85,7 +85,7 @@ spec:
       containers:
         - name: poll
           # Your image with the program.
-          image: poll:0.1.2
+          image: poll:1.0
           command: [poll, node, /etc/poll/node.toml]
           env:
             - name: QUORATE_NODE

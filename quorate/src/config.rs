@@ -133,6 +133,8 @@ pub struct Config {
     /// A node that differs from a majority of the voters stops as
     /// [`Diverged`](crate::StopError::Diverged). The others write a snapshot and drop their logs,
     /// so that the node receives their state once its directory is emptied.
+    ///
+    /// The order of a list is compared, but not that of a set or a map.
     pub check_interval: Duration,
     /// The rate at which this node copies a state on disk from its leader, at least 1 KiB. It must
     /// exceed that of the writes. High values slow the leader down. Default: 100 MiB.

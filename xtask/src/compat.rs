@@ -6,7 +6,7 @@
 //! | `build`, `files` | export and build the releases |
 //! | `cases`, `cluster`, `program` | run clusters |
 //! | `contents`, `snapshots` | write and compare their keys |
-//! | `stored`, `systems`, `docs`, `accidents` | the checks |
+//! | `stored`, `systems`, `docs`, `refusal`, `accidents` | the checks |
 
 mod accidents;
 mod build;
@@ -17,6 +17,7 @@ mod docs;
 mod entry_point;
 mod files;
 mod program;
+mod refusal;
 mod release;
 mod snapshots;
 mod stored;
@@ -46,6 +47,8 @@ enum Part {
     Stored,
     /// Builds the programs of the user docs of the last release with today's crates.
     Docs,
+    /// Runs nodes of release 0.1.2 beside today's.
+    Refusal,
     /// Restores, clones, deletes and corrupts the directories of today's clusters.
     Accidents,
     /// Migrates the directories of mini-cassandra 0.1.1 under faults.
@@ -79,6 +82,7 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
             }
             Part::Accidents => accidents::check(&builder, &report)?,
             Part::Docs => docs::check(&builder, &report),
+            Part::Refusal => refusal::check(&builder, &report)?,
             Part::Migration => systems::migrate(&builder, &report),
             Part::Record => {
                 stored::record(&builder, &report)?;
@@ -89,4 +93,5 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
     report.finish()
 }
 
-const CHECKS: [Part; 4] = [Part::Stored, Part::Docs, Part::Accidents, Part::Migration];
+const CHECKS: [Part; 5] =
+    [Part::Stored, Part::Docs, Part::Refusal, Part::Accidents, Part::Migration];

@@ -141,8 +141,8 @@ impl Store {
         }
     }
 
-    /// Returns a pseudo-random id of 63 bits, which is equal at all members. Only the grants of
-    /// older releases, and of a store without a node, come without an id.
+    /// Returns a pseudo-random id of 63 bits, which is equal at all members. Only the grants in
+    /// logs of older releases, and those of a store without a node, come without an id.
     fn unused_lease_id(&self, seed: u64) -> LeaseId {
         let mut random = SplitMix64::new(seed);
         loop {

@@ -1,4 +1,4 @@
-//! Settles with an older node whether a request uses a field that the node lacks.
+//! Settles whether a request uses a field that the older program of a node lacks.
 //!
 //! A reader does not know the defaults of a newer binary. A node therefore cannot tell whether it
 //! may ignore an unknown field that is zero, `false` or empty.

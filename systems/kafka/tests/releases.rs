@@ -176,5 +176,4 @@ async fn committed_offset(target: Target<'_>) -> Result<Option<i64>, Failure> {
 
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
-/// The newest version that a broker of 0.1.1 offers.
 const OFFSET_FETCH_VERSION: i16 = 5;

@@ -50,7 +50,7 @@ impl Builder<'_> {
     /// Builds the `kv` of the last release, and today's source of `member` with its crates. This
     /// works only until today's API changes.
     pub(super) fn recorder(&self) -> Result<Build, String> {
-        let workspace = self.export(Release::LAST, "source")?;
+        let workspace = self.export(Release::LAST, "recorder")?;
         let ours = self.root.join("xtask/compat");
         let theirs = workspace.join("xtask/compat");
         files::copy(&ours.join("member"), &theirs.join("member"))?;
@@ -58,16 +58,15 @@ impl Builder<'_> {
         let features = "programs = [\"released\"]\nreleased = []";
         let manifest = files::read(&ours.join("Cargo.toml"))?.replace("programs = []", features);
         files::write(&theirs.join("Cargo.toml"), &manifest)?;
-        self.released(&workspace, Release::LAST, "quorate-compat/programs")
+        self.build(&workspace, Release::LAST, "quorate-compat/programs")
     }
 
-    /// Builds `kv` and `member` in the exported `workspace` of `release`.
-    pub(super) fn released(
-        &self,
-        workspace: &Path,
-        release: Release,
-        feature: &str,
-    ) -> Result<Build, String> {
+    /// Builds the `kv` and the `member` that `release` has.
+    pub(super) fn released(&self, release: Release) -> Result<Build, String> {
+        self.build(&self.export(release, "source")?, release, "quorate-compat/unreleased")
+    }
+
+    fn build(&self, workspace: &Path, release: Release, feature: &str) -> Result<Build, String> {
         let mut cargo = self.cargo(workspace);
         cargo.args(["build", "--quiet", "--workspace", "--features", feature]);
         cargo.args(["--example", "kv", "--example", "member"]);
