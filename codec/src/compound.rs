@@ -14,7 +14,7 @@ use crate::digest::{Digest, Kind, hash_bytes, pair};
 use crate::encoder::{Encoder, variant_digest};
 use crate::error::EncodeError;
 use crate::headers::Index;
-use crate::order::Order;
+use crate::order::ContentOrder;
 use crate::output::Header;
 use crate::somes::Place;
 
@@ -39,9 +39,10 @@ pub(crate) struct Compound<'e, 'a> {
     key: u64,
     /// The index of the entry whose value comes next, for `explicit.rs`.
     entry: Index,
-    /// The rule for the order within this value, and that for its elements.
-    order: Order,
-    content_order: Order,
+    /// The rule for the order within its elements, and that for the fields of a flattened struct.
+    content_order: ContentOrder,
+    field_order: ContentOrder,
+    /// Whether the order of its elements is part of the hash.
     is_ordered: bool,
     /// A hash of the path to this value, for `somes.rs`. All elements of a sequence have the same
     /// place, because their order may vary.
@@ -75,8 +76,8 @@ impl<'e, 'a> Compound<'e, 'a> {
             content_hash: 0,
             key: 0,
             entry: Index::default(),
-            order,
             content_order: order.of_content(name),
+            field_order: order.of_own_content(),
             is_ordered: kind == Kind::Tuple || order.counts(),
             place: encoder.place,
             encoder,
@@ -202,7 +203,7 @@ impl SerializeMap for Compound<'_, '_> {
             self.encoder.enter(&text_of(key));
         }
         // The struct is not converted, although it serializes as a map.
-        self.content_order = self.order;
+        self.content_order = self.field_order;
         let value =
             value.serialize(self.child::<V>()).map_err(|error| error.within(&text_of(key)))?;
         self.encoder.leave(value);

@@ -3,7 +3,8 @@
 //! In a single pass, it writes a value as MessagePack, enforces the depth limits, and computes the
 //! value's fingerprint: a hash of the serializer calls, which the round-trip check compares.
 //!
-//! [`Form::Compact`] has the bytes of `rmp_serde` with named fields and `BytesMode::ForceIterables`.
+//! [`Form::Compact`] has the bytes of `rmp_serde` with named fields and
+//! `BytesMode::ForceIterables`.
 
 use bytes::BytesMut;
 use serde::ser::{Serialize, SerializeSeq as _, Serializer};
@@ -392,7 +393,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
     fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Result<Digest, EncodeError> {
         self.check_stack()?;
         let nil_index = self.next_nil;
-        self.order = self.order.of_child::<T>();
+        self.order = self.order.of_own_content().of_child::<T>();
         let content = value.serialize(&mut *self)?;
         if content.look == Look::Nil {
             // The output is the same as for `None`, so the `Some` has to be recorded separately.

@@ -17,28 +17,38 @@ pub(crate) enum Order {
     OfType(&'static str),
 }
 
+/// Whether the order within the fields or elements of a value can count. It is smaller than an
+/// [`Order`], because each level of a nested value keeps one on the stack.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ContentOrder {
+    can_count: bool,
+}
+
+impl ContentOrder {
+    /// Returns the rule for a field or an element of the type `T`.
+    #[inline]
+    pub(crate) fn of_child<T: ?Sized>(self) -> Order {
+        if self.can_count { Order::OfType(type_name::<T>()) } else { Order::Ignored }
+    }
+}
+
 impl Order {
     pub(crate) fn of_state<T>() -> Self {
         Self::OfType(type_name::<T>())
     }
 
-    /// Returns the rule for a field or an element of the type `T`.
+    /// Returns the rule for the content of a value that is known not to be converted.
     #[inline]
-    pub(crate) fn of_child<T: ?Sized>(self) -> Self {
-        match self {
-            Self::Ignored => Self::Ignored,
-            Self::OfType(_) => Self::OfType(type_name::<T>()),
-        }
+    pub(crate) const fn of_own_content(self) -> ContentOrder {
+        ContentOrder { can_count: matches!(self, Self::OfType(_)) }
     }
 
     /// Returns the rule for the content of a value that serializes itself as the struct or enum
     /// `name`, or as a collection if `name` is empty.
     #[inline]
-    pub(crate) fn of_content(self, name: &str) -> Self {
-        match self {
-            Self::OfType(full_name) if !is_converted(full_name, name) => self,
-            _ => Self::Ignored,
-        }
+    pub(crate) fn of_content(self, name: &str) -> ContentOrder {
+        let can_count = matches!(self, Self::OfType(full_name) if !is_converted(full_name, name));
+        ContentOrder { can_count }
     }
 
     /// Returns whether the value is a collection that keeps the order of its elements.

@@ -8,8 +8,8 @@
 //! untagged and internally tagged enums. Some types cannot be decoded from it in every form, and it
 //! hides which fields were skipped.
 //!
-//! *Headers* in front of the MessagePack say what it cannot express (`headers.rs`). One of them, the
-//! *prefix*, names the form. It is written if the form requires it, or if serde could skip data
+//! *Headers* in front of the MessagePack say what it cannot express (`headers.rs`). One of them,
+//! the *prefix*, names the form. It is written if the form requires it, or if serde could skip data
 //! unnoticed. Readers check prefixed data for loss.
 
 use bytes::Bytes;

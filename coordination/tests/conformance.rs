@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate::{Node, StateMachine as _};
 use quorate_coordination::{
-    Applied, Command, Compare, Config, ConsistentCore, Done, Failed, Keys, LeaseId, Lock, NodeId,
+    Applied, Command, Compare, Config, ConsistentCore, Failed, Keys, LeaseId, Lock, NodeId,
     Refused, Revision, Store, Txn,
 };
 use quorate_raft_store::RaftStore;

@@ -169,8 +169,10 @@ async fn an_old_node_takes_a_new_field_of_a_client_only_with_its_default() {
     assert!(matches!(results[1], Err(ClientError::NotUpgraded { .. })), "{results:?}");
 
     assert_eq!(client.read(CappedTotal { cap: None }).await, Ok(2));
-    let capped = client.read(CappedTotal { cap: Some(0) }).await;
-    assert!(matches!(capped, Err(ClientError::NotUpgraded { .. })), "{capped:?}");
+    for cap in [Some(0), Some(1)] {
+        let capped = client.read(CappedTotal { cap }).await;
+        assert!(matches!(capped, Err(ClientError::UnknownQuery { .. })), "{capped:?}");
+    }
     assert_eq!(until_voter(&node).await.refused_calls, 0);
 }
 

@@ -65,6 +65,7 @@ fn a_majority_takes_remote_writes_and_new_members() {
 fn a_node_of_release_0_1_is_ignored_and_named_with_the_upgrade_step() {
     let mut cluster = upgraded_cluster();
     cluster.nodes.remove(&NodeId(3));
+    cluster.run();
     let (relay, _) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
     let identity = relay.status().identity.expect("it is a member").0.to_le_bytes();
 

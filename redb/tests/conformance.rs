@@ -134,8 +134,8 @@ fn the_messages_of_a_copy_have_their_stored_bytes() {
         ("04 0700000000000000", "InMemory { copy: 7 }"),
     ];
     for (body, fields) in rows {
-        // The cluster 5, and the kind 136.
-        let stored = Bytes::from(from_hex(&format!("0500000000000000 88 {body}")));
+        // The cluster 5, and the kind 9.
+        let stored = Bytes::from(from_hex(&format!("0500000000000000 09 {body}")));
         let message = Message::decode(&mut stored.clone()).unwrap();
         assert!(format!("{message:?}").contains(fields), "{message:?}");
         let mut encoded = BytesMut::new();

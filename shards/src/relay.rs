@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `start`, `joining` | restoring a node; bootstrapping and joining a cluster |
 //! | `asking`, `routes` | passing requests to leaders, until they have an outcome |
-//! | `trials`, `version` | compatibility checks of commands, and the version of the cluster |
+//! | `trials` | compatibility checks of commands |
 //! | `serving` | proposing the writes and confirming the reads of all nodes |
 //! | `replicas`, `copies` | the cores, their markers, and their data |
 //! | `orders`, `merges` | splits, moves and merges in one range |
@@ -118,7 +118,7 @@ pub struct Relay {
     /// The replicas that compare their progress with the other members.
     inquiries: BTreeMap<u32, halts::Inquiry>,
     running_write: RunningWrite,
-    /// Whether commands need no compatibility check. Kept so that a write need not look at each node.
+    /// Whether commands need no compatibility check. It saves each write a look at all nodes.
     are_all_trusted: bool,
     recovery: recovery::Recovery,
     is_in_doubt: bool,

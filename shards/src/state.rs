@@ -229,7 +229,7 @@ impl<S: Machine> State<S> {
             if let Some(mut extension) = self.store.data.get(keys::extension(meta.number)) {
                 meta.read_extension(&mut extension).map_err(corrupt)?;
             }
-            // Release 0.1.1 may have run on this store, and passed the write without ending the halt.
+            // Release 0.1.1 may have run on this store, and passed the write but left the halt.
             let next_index = meta.applied.index.next();
             meta.halt.take_if(|halt| halt.at.index != next_index);
             self.register(meta);

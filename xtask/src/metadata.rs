@@ -107,7 +107,8 @@ mod tests {
     fn published_packages_are_recognized() {
         let json = br#"{"target_directory": "/t", "packages": [
             {"name": "quorate-wal", "manifest_path": "/w/wal/Cargo.toml", "rust_version": "1.88",
-             "features": {}, "publish": null, "targets": [{"name": "own", "kind": ["example"]}],
+             "features": {}, "publish": null,
+             "targets": [{"name": "own", "kind": ["example"], "src_path": "/w/wal/own.rs"}],
              "dependencies": [{"name": "bytes", "kind": null}, {"name": "a", "kind": "dev"}]},
             {"name": "quorate-examples", "manifest_path": "/w/examples/Cargo.toml",
              "rust_version": null, "features": {}, "publish": [], "targets": [],

@@ -84,10 +84,10 @@ fn a_register_refuses_a_value_that_a_peer_would_not_read() {
     let world = World::new(2);
     let new = register::<New>(&world, 1);
     let old = [2, 3].map(|id| register::<Old>(&world, id));
-    for (cap, text) in [(5, "cap"), (0, "looks empty")] {
+    for cap in [5, 0] {
         let error = world.time.run(new.write(New { id: 1, cap: Some(cap) })).unwrap_err();
         assert!(error.is_definite());
-        assert_has(error, text);
+        assert_has(error, "the field `cap`");
     }
 
     world.time.run(new.write(New { id: 2, cap: None })).unwrap();
@@ -130,7 +130,7 @@ fn a_set_refuses_an_element_that_a_running_peer_would_not_read() {
     // The first write comes before any connection.
     world.crash(1);
     let new = replicated(&world, 1);
-    for (cap, text) in [(5, "cap"), (5, "n2 runs"), (0, "looks empty")] {
+    for (cap, text) in [(5, "cap"), (5, "n2 runs"), (0, "the field `cap`")] {
         assert_has(
             world.time.run(add(&new, "set", New { id: 1, cap: Some(cap) })).unwrap_err(),
             text,

@@ -35,8 +35,7 @@ impl<S: Machine> State<S> {
     /// Stores `identity`, and creates a catalog without ranges. All joined `members` vote.
     pub(super) fn begin_catalog(&mut self, identity: Identity, members: &[(u32, Member)]) {
         let number = identity.number;
-        self.identity = Some(identity.clone());
-        self.uncommitted.push(Report::Adopted(identity));
+        self.save_identity(identity);
 
         let joined = members.iter().filter(|(_, member)| member.number == number);
         let voters = joined.map(|&(node, _)| ReplicaId { node, number }).collect();

@@ -16,12 +16,16 @@ use crate::identity::Identity;
 use crate::replica_meta::{Birth, PendingSplit};
 
 impl<S: Machine> State<S> {
+    pub(super) fn save_identity(&mut self, identity: Identity) {
+        self.store.data.put(keys::IDENTITY, (VERSION, identity.clone()).to_bytes());
+        self.identity = Some(identity.clone());
+        self.uncommitted.push(Report::Adopted(identity));
+    }
+
     /// Makes this empty directory a member of a cluster.
     pub(super) fn adopt(&mut self, identity: Identity) {
         let number = identity.number;
-        self.identity = Some(identity.clone());
-        self.store.data.put(keys::IDENTITY, (VERSION, identity.clone()).to_bytes());
-        self.uncommitted.push(Report::Adopted(identity.clone()));
+        self.save_identity(identity.clone());
         let Some(bootstrap) = identity.bootstrap else {
             // A node that joins later gets a copy of the catalog.
             return self.create(ReplicaMeta { number, ..ReplicaMeta::default() });

@@ -57,7 +57,7 @@ fn the_identity_and_the_last_space_keep_their_keys_and_values() {
     let identity = state.identity.clone().unwrap();
     state.store.data.delete([0]);
     state.adopt(identity);
-    assert_eq!(state.store.data.get([0]).unwrap(), IDENTITY);
+    assert_eq!(state.store.data.get([0]).unwrap(), [&[2], &IDENTITY[1..]].concat());
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn copied_meta() -> ReplicaMeta {
 /// Returns the whole copy of [`copied_meta`], with an empty table and one pair.
 fn piece(version: u8) -> Piece {
     let meta = [8, 2, 0, 0, 5, 0, 0, 20, 3, 0, 0, 0, 6, 0, 0];
-    let data = [&[22, version][..], &meta, &[0], &[0; 5], b"\x04k\0\x01d\x01v"].concat().into();
+    let data = [&[25, version][..], &meta, &[0], &[0; 8], b"\x04k\0\x01d\x01v"].concat().into();
     Piece { copy: 7, offset: 0, last: Index(20), is_last: true, data }
 }
 

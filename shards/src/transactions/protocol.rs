@@ -75,8 +75,7 @@ pub(crate) enum LeaderResponse {
     Released,
 }
 
-/// Follows [`SPAN_PREFIX`] in a write. Only a client that has received a [`LeaderResponse`] sends
-/// one, because that response proves the version of the cluster.
+/// Follows [`SPAN_PREFIX`] in a write.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum RangeCommand {
     /// The answer is a [`Decision`].

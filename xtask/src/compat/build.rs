@@ -102,8 +102,8 @@ impl Builder<'_> {
         cargo
     }
 
-    /// Adds `metadata` to the version in a `manifest` of `workspace`, and gives it today's profiles.
-    /// With other profiles, cargo would build the dependencies again.
+    /// Adds `metadata` to the version in a `manifest` of `workspace`, and gives it today's
+    /// profiles. With other profiles, cargo would build the dependencies again.
     pub(super) fn share_dependencies(
         &self,
         workspace: &Path,

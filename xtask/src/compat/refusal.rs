@@ -68,5 +68,5 @@ fn expect_advice(cluster: &Cluster<'_>, node: u64) -> Result<(), String> {
     })
 }
 
-/// The entry points that serve with two of three nodes. Those that are built on `Node` are left out.
+/// The entry points that serve with two of three nodes. Those built on `Node` are left out.
 const ENTRY_POINTS: [&str; 6] = ["node", "shards", "replicated", "register", "replica", "store"];
