@@ -1,6 +1,10 @@
 //! Texts for error messages about files. `quorate-sim` uses them too, but they are not part of the
 //! public interface.
 
+use std::io::{BufRead, BufReader, Read};
+
+use encoding_rs_io::DecodeReaderBytesBuilder;
+
 /// Returns `text` with escapes for all characters that a terminal would interpret or not show, such
 /// as `\n` for a new line, or `\u{1b}`. Other characters stay as they are.
 #[must_use]
@@ -43,18 +47,9 @@ pub fn reason(error: &serde_json::Error) -> String {
     visible(text.rfind(" at line ").map_or(&*text, |end| &text[..end]))
 }
 
-/// Returns the start of a file without the byte-order mark that some editors write into UTF-8
-/// files.
-#[must_use]
-pub fn without_mark(start: &[u8]) -> &[u8] {
-    start.strip_prefix(b"\xef\xbb\xbf").unwrap_or(start)
-}
-
-/// Returns whether the start of a file is UTF-16: it has a byte-order mark, or a zero in the first
-/// two bytes.
-#[must_use]
-pub const fn is_utf16(start: &[u8]) -> bool {
-    matches!(start, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=0xff, ..] | [1..=0xff, 0, ..])
+/// Returns the text of `file` in UTF-8. A byte-order mark selects the encoding, and is removed.
+pub fn as_utf8(file: impl Read) -> impl BufRead {
+    BufReader::new(DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(file))
 }
 
 /// The number of characters of a line that an error shows.

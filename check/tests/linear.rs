@@ -415,13 +415,12 @@ fn byte_order_marks_and_line_ends_of_windows_are_accepted() {
         read(&text.replace("3}", "3}\u{feff}")).is_err(),
         "the mark is only valid at the start"
     );
-    for text in [text, &windows] {
-        let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let error = lines::read(&Register, &*wide).expect_err("the text is UTF-16");
-        assert_eq!(error.to_string(), "line 1: expected UTF-8, found UTF-16");
-        // This reader skips lines that are not from `jepsen.util`, but rejects a file in UTF-16.
-        assert!(jepsen::read(&Register, &*wide).is_err());
-    }
+
+    let wide = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    assert_eq!(lines::read(&Register, &*wide(&windows)).expect("it has a mark"), history);
+    // This reader skips lines that are not from `jepsen.util`.
+    let error = jepsen::read(&Register, &*wide(text)).expect_err("it has no mark");
+    assert_eq!(error.to_string(), "line 1: expected UTF-8, found zero bytes, as in UTF-16");
 }
 
 #[test]

@@ -248,12 +248,6 @@ impl<S: Machine> Application<S> {
         result
     }
 
-    /// Returns whether `Node::remove` would accept `node`.
-    #[must_use]
-    pub fn can_remove(relay: &Relay, node: NodeId) -> bool {
-        relay.removable_address(node).is_ok()
-    }
-
     /// Stops the node, which [`ended`](Self::ended) reports.
     pub fn stop(relay: &mut Relay, now: Instant) {
         relay.stop(now);

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use quorate_check::wording::is_utf16;
+use quorate_check::wording::as_utf8;
 
 /// Runs every script in the folder `tests/scripts` of a crate and in its subfolders, and compares
 /// the output with the file.
@@ -27,11 +27,8 @@ pub fn check_stories<E: Display>(tell: impl Fn(&str, &str) -> Result<String, E>)
     for path in files(&folder) {
         let place = path.strip_prefix(&folder).unwrap_or(&path).display().to_string();
         let place = place.replace('\\', "/");
-        let text = fs::read(&path).unwrap_or_else(|error| panic!("{place}: {error}"));
-        assert!(!is_utf16(&text), "{place}: expected UTF-8, found UTF-16");
-        let text = String::from_utf8(text).unwrap_or_else(|error| panic!("{place}: {error}"));
-        // Editors may add a byte-order mark, or use the line ends of Windows.
-        let expected = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let text = read_text(&path).unwrap_or_else(|error| panic!("{place}: {error}"));
+        let expected = text.replace("\r\n", "\n");
         count += 1;
         match tell(&place, &expected) {
             Ok(told) if told == expected => {}
@@ -61,4 +58,8 @@ fn first_difference(expected: &str, told: &str) -> String {
     let at = expected.lines().zip(told.lines()).take_while(|(a, b)| a == b).count();
     let line = |text: &str| text.lines().nth(at).unwrap_or("(the end)").to_owned();
     format!("{}: {}\n  now: {}", at + 1, line(expected), line(told))
+}
+
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    io::read_to_string(as_utf8(fs::File::open(path)?))
 }

@@ -126,7 +126,7 @@ fn a_failure_message_has_the_paths_of_its_files() {
 }
 
 #[test]
-fn plans_may_have_a_byte_order_mark_but_not_be_utf_16() {
+fn a_byte_order_mark_selects_the_encoding_of_a_plan() {
     let text = Plan::calm(3).to_json();
     let edited = format!("\u{feff}\n{}\n", text.replace('\n', " \r\n"));
     let wide: Vec<u8> = edited.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -134,8 +134,8 @@ fn plans_may_have_a_byte_order_mark_but_not_be_utf_16() {
     let path = folder.path().join("plan.json");
     for (bytes, expected) in [
         (edited.as_bytes(), "panicked: at the 7th pulse"),
-        (&wide, "plan.json: expected UTF-8, found UTF-16"),
-        (b"{\"name\": \"\xe9\"}", "plan.json: expected UTF-8: invalid utf-8 sequence"),
+        (&wide, "panicked: at the 7th pulse"),
+        (b"{\"name\": \"\xe9\"}", "plan.json: stream did not contain valid UTF-8"),
     ] {
         fs::write(&path, bytes).expect("a file can be written");
         let output = Command::new(std::env::current_exe().expect("this program has a path"))

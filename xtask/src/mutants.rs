@@ -92,7 +92,9 @@ pub fn run(root: &Path, choice: Choice<'_>) -> Result<(), String> {
 
 fn is_chosen(mutant: &Mutant, choice: Choice<'_>) -> bool {
     let dirs = choice.family.map(|name| match name {
-        "node" => vec!["quorate"],
+        // Some rules of nodes and of sagas only matter with a store.
+        "node" => vec!["quorate", "redb"],
+        "transactions" => vec!["transactions", "postgres"],
         "raft" => vec!["consensus"],
         // The tests of many groups need their store.
         "shards" => vec!["shards", "raft-store"],

@@ -301,9 +301,10 @@ pub(super) fn malformed(line: u64, expected: &'static str, found: &str) -> ReadE
 /// Calls `each` with the number and the content of each line that is not blank. The content does
 /// not include a byte-order mark at the start of the file, or carriage returns at the end of lines.
 pub(super) fn each_line(
-    mut input: impl BufRead,
+    input: impl BufRead,
     mut each: impl FnMut(u64, &str) -> Result<(), ReadError>,
 ) -> Result<(), ReadError> {
+    let mut input = wording::as_utf8(input);
     let mut bytes = Vec::new();
     for line in 1.. {
         bytes.clear();
@@ -314,10 +315,10 @@ pub(super) fn each_line(
         }
         let content = bytes.strip_suffix(b"\n").unwrap_or(&bytes);
         let content = content.strip_suffix(b"\r").unwrap_or(content);
-        if line == 1 && wording::is_utf16(content) {
-            return Err(malformed(line, "UTF-8", "UTF-16"));
+        // The reader of Jepsen's logs would skip such a line, and then pass an empty history.
+        if content.contains(&0) {
+            return Err(malformed(line, "UTF-8", "zero bytes, as in UTF-16"));
         }
-        let content = if line == 1 { wording::without_mark(content) } else { content };
         if MAX_LINE_BYTES < content.len() as u64 {
             return Err(ReadError::LineTooLong { line });
         }

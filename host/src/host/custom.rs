@@ -146,16 +146,8 @@ impl CustomPart {
         self.part.set_peer(tcp, node, address);
     }
 
-    /// Like [`set_peer`](Self::set_peer), for a peer that may still run without a host. `address`
-    /// is its own port, and is tried if no host answers.
-    pub fn set_former_peer(&self, tcp: &Tcp, node: NodeId, address: &str) {
-        self.part.0.former_peers.lock().insert(node, address.to_owned());
-        self.part.set_peer(tcp, node, address);
-    }
-
     /// Stops dialing `node`, and closes its connection.
     pub fn remove_peer(&self, tcp: &Tcp, node: NodeId) {
-        self.part.0.former_peers.lock().remove(&node);
         // An empty address ends the updates from the host.
         self.part.set_peer(tcp, node, "");
         tcp.remove_peer(node);

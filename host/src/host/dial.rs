@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use futures::AsyncWriteExt as _;
 use futures::future::{BoxFuture, FutureExt as _, select};
-use parking_lot::Mutex;
 use quorate_core::{NodeId, Runtime as _};
 use quorate_transport::any_runtime::{AnyListener, AnyNetwork, AnyRuntime, AnyStream};
 
@@ -30,15 +29,12 @@ pub(super) struct ChannelNetwork {
     /// No connection is made until this is released.
     pub(super) hold: Option<Arc<Hold>>,
     /// The addresses that the peers used when they ran standalone. These expect no preamble.
-    pub(super) former_peers: FormerPeers,
+    pub(super) former_peers: BTreeMap<NodeId, String>,
     /// Whether this is the network of a main part's peers, which never get a preamble.
     pub(super) is_main: bool,
     /// The port that this part used when it ran standalone, and still listens on while it migrates.
     pub(super) former_port: Option<SocketAddr>,
 }
-
-/// The standalone addresses of each peer, separated by commas.
-pub(super) type FormerPeers = Arc<Mutex<BTreeMap<NodeId, String>>>;
 
 /// Accepts connections both from the host's router and on the part's standalone port.
 struct BothPorts {
@@ -54,7 +50,7 @@ impl ChannelNetwork {
             preamble,
             host: None,
             hold: None,
-            former_peers: FormerPeers::default(),
+            former_peers: BTreeMap::new(),
             is_main: false,
             former_port: None,
         }
@@ -88,8 +84,8 @@ impl ChannelNetwork {
     }
 
     fn is_former_address(&self, address: &str) -> bool {
-        let peers = self.former_peers.lock();
-        peers.values().flat_map(|list| list.split(',')).any(|former| former.trim() == address)
+        let mut addresses = self.former_peers.values().flat_map(|list| list.split(','));
+        addresses.any(|former| former.trim() == address)
     }
 }
 

@@ -257,7 +257,6 @@ impl Plan {
             members,
             place,
             former_port,
-            former_peers: Arc::new(Mutex::new(self.config.former_peers.clone())),
             may_bootstrap: !is_main || self.may_bootstrap_main_part(),
             hold: Arc::new(Hold::new(is_held)),
             recovery,

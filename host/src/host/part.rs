@@ -15,7 +15,7 @@ use quorate_wal::data_dir::Place;
 
 use super::bootstrap::{Candidate, Hold};
 use super::context::Context;
-use super::dial::{ChannelNetwork, FormerPeers};
+use super::dial::ChannelNetwork;
 use super::part_file::PartFile;
 use super::preamble::{Channel, Preamble};
 use super::tunnel::check_address;
@@ -40,7 +40,6 @@ pub(super) struct PartState {
     pub(super) peers: BTreeMap<NodeId, String>,
     /// The port that the handle used when it ran standalone, while it migrates to a host.
     pub(super) former_port: Option<SocketAddr>,
-    pub(super) former_peers: FormerPeers,
     /// False for a main part that must wait until it is added or rebuilt.
     pub(super) may_bootstrap: bool,
     /// Blocks connections and requests until the host lets the part start.
@@ -161,7 +160,7 @@ impl Part {
     pub fn peer_runtime(&self) -> AnyRuntime {
         let mut network = self.network(Channel::Peers);
         network.hold = Some(Arc::clone(&self.0.hold));
-        network.former_peers = Arc::clone(&self.0.former_peers);
+        network.former_peers.clone_from(&self.0.config.former_peers);
         network.is_main = self.is_main();
         network.former_port = self.0.former_port;
         self.0.runtime.with_network(network)
@@ -265,7 +264,7 @@ impl Part {
     /// Returns all known addresses of `node`, as the comma-separated list that `Tcp` takes.
     fn addresses_to_dial(&self, node: NodeId, own: &str) -> String {
         let mut addresses = self.0.host.addresses_of(node);
-        addresses.extend(self.0.former_peers.lock().get(&node).cloned());
+        addresses.extend(self.0.config.former_peers.get(&node).cloned());
 
         // A main part learns of a new address before its host does.
         if self.is_main() && !addresses.iter().any(|address| address == own) {

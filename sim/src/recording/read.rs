@@ -72,8 +72,8 @@ pub enum ReadError {
 impl Recording {
     /// Reads a recording that [`write`](Self::write) has written, up to the end of `source`.
     ///
-    /// Empty lines, a byte-order mark and unknown fields are skipped, so later versions can add
-    /// fields. Takes memory in proportion to the size of the file.
+    /// The text is UTF-8, or UTF-16 with a byte-order mark. Empty lines and unknown fields are
+    /// skipped, so later versions can add fields. Takes memory in proportion to the file.
     ///
     /// All nodes in events and faults must be in the header. Times may decrease. A recording may
     /// begin in the middle of a run: messages may arrive, and operations may end, without an
@@ -83,7 +83,7 @@ impl Recording {
     ///
     /// The first error in the file. The events before it are dropped.
     pub fn read(source: impl BufRead) -> Result<Self, ReadError> {
-        let mut lines = Lines { source, line: 0, bytes: Vec::new() };
+        let mut lines = Lines { source: wording::as_utf8(source), line: 0, bytes: Vec::new() };
         let Some(header) = lines.next()? else { return Err(ReadError::Empty) };
         let mut recording = header.recording()?;
         let nodes = recording.nodes.iter().map(|node| node.id).collect();
@@ -103,7 +103,7 @@ struct Lines<S> {
 
 impl<S: BufRead> Lines<S> {
     fn next(&mut self) -> Result<Option<Fields>, ReadError> {
-        let content = loop {
+        loop {
             self.line += 1;
             let line = self.line;
             self.bytes.clear();
@@ -114,18 +114,12 @@ impl<S: BufRead> Lines<S> {
                 Ok(_) => {}
                 Err(source) => return Err(ReadError::Io { line, source }),
             }
-            if line == 1 && wording::is_utf16(&self.bytes) {
-                let reason = "expected UTF-8, found UTF-16".to_owned();
-                return Err(ReadError::Syntax { line, column: 1, reason });
+            if !self.bytes.trim_ascii().is_empty() {
+                break;
             }
-            let is_first = line == 1;
-            let content = if is_first { wording::without_mark(&self.bytes) } else { &self.bytes };
-            if !content.trim_ascii().is_empty() {
-                break content;
-            }
-        };
+        }
         let line = self.line;
-        let value = serde_json::from_slice(content).map_err(|error| {
+        let value = serde_json::from_slice(&self.bytes).map_err(|error| {
             let column = error.column();
             let reason = wording::reason(&error);
             ReadError::Syntax { line, column, reason }

@@ -17,9 +17,9 @@ use crate::decision::mix;
 use crate::plan::Plan;
 use crate::seeds::{Caught, command, number, range};
 use crate::shrink::{Failed, shrink};
+use crate::stories::read_text;
 use crate::system::System;
 use crate::violation::{Fingerprint, silently};
-use quorate_check::wording::is_utf16;
 
 /// The settings in the environment variables.
 struct Options {
@@ -268,10 +268,7 @@ impl<S: System + Send> Suite<S> {
     /// Runs a plan from a file, and writes its trace if `TRACE` is set.
     #[expect(clippy::print_stdout, reason = "a successful replay must be visible")]
     fn replay(&self, path: &Path, trace: Option<&Path>) -> Option<Failure> {
-        let bytes = fs::read(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        assert!(!is_utf16(&bytes), "{}: expected UTF-8, found UTF-16", path.display());
-        let text = String::from_utf8(bytes)
-            .unwrap_or_else(|error| panic!("{}: expected UTF-8: {error}", path.display()));
+        let text = read_text(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let plan =
             Plan::from_json(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         match self.reproduce(&plan) {

@@ -133,19 +133,16 @@ fn what_may_be_absent_is_absent() {
 }
 
 #[test]
-fn a_recording_that_an_editor_saved_is_read_or_refused_by_its_encoding() {
+fn a_recording_that_an_editor_saved_is_read() {
     let recording = story::stale_read();
     let file = written(&recording);
     let edited = format!("\u{feff}\n{}\n \n", file.replace('\n', " \t\r\n"));
     assert_eq!(Recording::read(edited.as_bytes()).unwrap(), recording);
     let marked = format!("\u{feff}{file}");
     assert_eq!(Recording::read(marked.as_bytes()).unwrap(), recording);
-    for text in [marked, file] {
-        for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-            let bytes: Vec<u8> = text.encode_utf16().flat_map(to_bytes).collect();
-            let error = Recording::read(bytes.as_slice()).unwrap_err().to_string();
-            assert!(error.ends_with("expected UTF-8, found UTF-16"), "{error}");
-        }
+    for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+        let bytes: Vec<u8> = marked.encode_utf16().flat_map(to_bytes).collect();
+        assert_eq!(Recording::read(bytes.as_slice()).unwrap(), recording);
     }
 }
 

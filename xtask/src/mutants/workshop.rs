@@ -118,7 +118,6 @@ impl Workshop {
         let packages = self.tree.packages().find(|package| package.dir == dir);
         let package = packages.ok_or_else(|| format!("{dir} has no package"))?.name();
         let cargo = |arguments: &[&str]| {
-            // In the directory of the package, cargo also finds the workspace `systems`.
             let mut command = shell::cargo(&self.copy.join(dir));
             // Each build only differs in a few functions.
             command.args(arguments).args(["-p", package]).env("CARGO_INCREMENTAL", "1");
