@@ -77,8 +77,8 @@ impl<'e, 'a> Compound<'e, 'a> {
             key: 0,
             entry: Index::default(),
             content_order: order.of_content(name),
-            field_order: order.of_own_content(),
-            is_ordered: kind == Kind::Tuple || order.counts(),
+            field_order: order.of_flattened(),
+            is_ordered: kind == Kind::Tuple || order.is_ordered(),
             place: encoder.place,
             encoder,
         })
@@ -202,7 +202,6 @@ impl SerializeMap for Compound<'_, '_> {
         if self.encoder.outline.is_some() {
             self.encoder.enter(&text_of(key));
         }
-        // The struct is not converted, although it serializes as a map.
         self.content_order = self.field_order;
         let value =
             value.serialize(self.child::<V>()).map_err(|error| error.within(&text_of(key)))?;

@@ -393,7 +393,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
     fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Result<Digest, EncodeError> {
         self.check_stack()?;
         let nil_index = self.next_nil;
-        self.order = self.order.of_own_content().of_child::<T>();
+        self.order = self.order.of_content("Option").of_child::<T>();
         let content = value.serialize(&mut *self)?;
         if content.look == Look::Nil {
             // The output is the same as for `None`, so the `Some` has to be recorded separately.
@@ -533,7 +533,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
             && size_of::<I::IntoIter>() <= size_of::<std::slice::Iter<'_, u8>>();
         if let Some(len) = len
             && is_like_slice
-            && !self.order.counts()
+            && !self.order.is_ordered()
             && items.peek().and_then(as_byte).is_some()
         {
             return self.byte_sequence(items, len);

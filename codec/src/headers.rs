@@ -24,7 +24,7 @@ pub(crate) struct Headers<'a> {
     pub(crate) form: Option<Form>,
 }
 
-/// An element of a list, as it is stored.
+/// The number of a map entry or of a nil, as a little-endian `u32`.
 pub(crate) type Index = [u8; 4];
 
 impl<'a> Headers<'a> {
@@ -93,13 +93,15 @@ fn split_list(kind: u8, bytes: &[u8]) -> (&[Index], &[u8]) {
 /// The one marker that MessagePack never uses, so a header cannot be confused with data.
 const NEVER_USED: u8 = 0xc1;
 
-/// The kinds of list. No form has these numbers.
+/// The kinds of list. The byte after `0xc1` is a kind or a `Form`, so their numbers must differ.
 const SOMES: u8 = 4;
 const EXPLICIT: u8 = 5;
 
+/// One list of each kind.
 pub(crate) const LISTS_MAX: usize = 2;
 
 /// The marker, the kind and the count of a list.
 pub(crate) const LIST_HEAD_BYTES: usize = 6;
 
+/// The marker and the form.
 pub(crate) const PREFIX_BYTES: usize = 2;

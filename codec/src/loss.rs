@@ -191,8 +191,13 @@ impl<'a> Probes<'a> {
         Some(Self { data, reader, expected, conversions, passed: BTreeSet::new() })
     }
 
+    /// Returns whether garbage in place of `part` makes no difference to the type.
+    pub(crate) fn is_ignored<T: Serialize + DeserializeOwned>(&self, part: &Part) -> bool {
+        self.read_with::<T>(part, WRONG_TYPE) == Some(self.expected)
+    }
+
     /// Fails if the missing `part` is ignored, or converted although this is forbidden.
-    pub(crate) fn check_part<T: Serialize + DeserializeOwned>(
+    fn check_part<T: Serialize + DeserializeOwned>(
         &mut self,
         part: &Part,
         is_renamed: bool,
@@ -245,7 +250,7 @@ impl<'a> Probes<'a> {
 
 /// Bounds the cost, since each probe decodes all the data. After this many probes, any other
 /// missing part is assumed to be converted.
-const PROBES_MAX: usize = 64;
+pub(crate) const PROBES_MAX: usize = 64;
 
 /// A MessagePack extension value. Serde can buffer it, but no ordinary type accepts it.
 const WRONG_TYPE: &[u8] = &[0xd4, 0x7f, 0];

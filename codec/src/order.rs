@@ -3,32 +3,33 @@
 //! Serde presents a `Vec` and a `HashSet` alike. Replicas must agree on the order of the first, and
 //! always differ in the order of the second. Only the name of the Rust type tells them apart.
 //!
-//! A `Vec` may also be a temporary copy of a `HashSet`, made by `serialize_with` or `into`. A false
-//! alarm stops a node, so order is ignored in and below every value that looks converted.
+//! Replicas compare hashes of their states, and a mismatch stops a node. A value is *converted* if
+//! it serializes as another type, as with `serialize_with` or `into`. It may then copy a `HashSet`
+//! into a `Vec`, so order is ignored in that value and in all that it contains.
 
 use std::any::type_name;
 
-/// Whether the order within the value that is being hashed can count.
+/// Whether the order within the value that is being hashed may affect the hash.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Order {
-    /// No order counts, neither in this value nor below it.
+    /// Order is ignored in this value and in all that it contains.
     Ignored,
-    /// The value is stored in the state, and has the type with this name.
+    /// No enclosing value is converted. Holds the `type_name` of the value.
     OfType(&'static str),
 }
 
-/// Whether the order within the fields or elements of a value can count. It is smaller than an
-/// [`Order`], because each level of a nested value keeps one on the stack.
+/// An [`Order`] for the fields or elements of a value, without the name of a type. Each level of a
+/// nested value keeps one on the stack, so it must be small.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ContentOrder {
-    can_count: bool,
+    is_ignored: bool,
 }
 
 impl ContentOrder {
     /// Returns the rule for a field or an element of the type `T`.
     #[inline]
     pub(crate) fn of_child<T: ?Sized>(self) -> Order {
-        if self.can_count { Order::OfType(type_name::<T>()) } else { Order::Ignored }
+        if self.is_ignored { Order::Ignored } else { Order::OfType(type_name::<T>()) }
     }
 }
 
@@ -37,23 +38,24 @@ impl Order {
         Self::OfType(type_name::<T>())
     }
 
-    /// Returns the rule for the content of a value that is known not to be converted.
+    /// Returns the rule for the fields of a struct with `flatten`. Serde gives no name for such a
+    /// struct, so a conversion cannot be seen.
     #[inline]
-    pub(crate) const fn of_own_content(self) -> ContentOrder {
-        ContentOrder { can_count: matches!(self, Self::OfType(_)) }
+    pub(crate) const fn of_flattened(self) -> ContentOrder {
+        ContentOrder { is_ignored: matches!(self, Self::Ignored) }
     }
 
     /// Returns the rule for the content of a value that serializes itself as the struct or enum
     /// `name`, or as a collection if `name` is empty.
     #[inline]
     pub(crate) fn of_content(self, name: &str) -> ContentOrder {
-        let can_count = matches!(self, Self::OfType(full_name) if !is_converted(full_name, name));
-        ContentOrder { can_count }
+        let is_own = matches!(self, Self::OfType(full_name) if !is_converted(full_name, name));
+        ContentOrder { is_ignored: !is_own }
     }
 
     /// Returns whether the value is a collection that keeps the order of its elements.
     #[inline]
-    pub(crate) fn counts(self) -> bool {
+    pub(crate) fn is_ordered(self) -> bool {
         match self {
             Self::Ignored => false,
             Self::OfType(full_name) => is_list(full_name),
@@ -61,6 +63,8 @@ impl Order {
     }
 }
 
+/// Returns whether the Rust type `full_name` differs from the type that it gives to serde. An empty
+/// `serialized_as` stands for a collection.
 fn is_converted(full_name: &str, serialized_as: &str) -> bool {
     let path = path_of(full_name);
     if serialized_as.is_empty() {
@@ -99,7 +103,7 @@ fn last_segment(path: &str) -> &str {
 /// The types that serialize as the value to which they point.
 const POINTERS: [&str; 4] = ["&", "alloc::boxed::Box<", "alloc::sync::Arc<", "alloc::rc::Rc<"];
 
-/// The crates whose collections serialize their elements in place.
+/// The crates whose collections pass their own elements to serde, and not converted copies.
 const COLLECTION_CRATES: [&str; 10] = [
     "alloc",
     "std",

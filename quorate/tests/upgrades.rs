@@ -173,7 +173,7 @@ async fn an_old_node_takes_a_new_field_of_a_client_only_with_its_default() {
         let capped = client.read(CappedTotal { cap }).await;
         assert!(matches!(capped, Err(ClientError::UnknownQuery { .. })), "{capped:?}");
     }
-    assert_eq!(until_voter(&node).await.refused_calls, 0);
+    assert_eq!(until_voter(&node).await.refused_calls, 1, "echoes are no refusals");
 }
 
 #[tokio::test]

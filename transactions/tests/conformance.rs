@@ -136,8 +136,8 @@ fn the_cores_write_the_stored_bytes() {
     let lost_logs = "at 1ms; wipe n1; restart n1; deliver n0 n1; drop n0 n3; wipe n0; restart n0; \
         at 1s; deliver n3 n0; at 2s; deliver n3 n0; deliver n3 n0";
     messages::<TwoPhaseCommit>("2pc-message", &[commit, lost_logs].concat(), &mut lines);
-    let probe = "begin; commit; commit; drop n0 n1; drop n0 n1; at 100ms; deliver n0 n1; \
-        deliver n0 n1; deliver n1 n0";
+    let probe = "begin; commit; commit; drop n0 n1; drop n0 n1; at 100ms; at 300ms; \
+        deliver n0 n1; deliver n0 n1; deliver n0 n1";
     let mut probing = BTreeSet::new();
     messages::<TwoPhaseCommit>("2pc-message", probe, &mut probing);
     lines.extend(probing.into_iter().filter(|line| line.contains("Echo")));

@@ -51,9 +51,8 @@ fn earlier_files_are_tightened_but_not_those_of_the_operator() {
     fs::create_dir(directory.join("damaged-goods")).unwrap();
     let mut own = files(directory);
     own.retain(|path| path.is_file());
-    own.extend(
-        ["set-aside-1/part/a", "NODE.new", "cut-1-to-2.entries"].map(|it| directory.join(it)),
-    );
+    let rare = ["set-aside-1/part/a", "set-aside-2.txt", "NODE.new", "cut-1-to-2.entries"];
+    own.extend(rare.map(|name| directory.join(name)));
     let foreign = ["ca.pem", "notes.wal", "damaged-goods/a"].map(|name| directory.join(name));
     for file in own.iter().chain(&foreign) {
         fs::File::options().create(true).append(true).open(file).unwrap();

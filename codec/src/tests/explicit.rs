@@ -39,6 +39,17 @@ values! {
         Batch { known: New<u8>, payments: BTreeMap<(u8, u8), Vec<T>> },
     }
 
+    #[serde(tag = "op")]
+    enum Either<A, B> {
+        Pay(A),
+        Refund(B),
+    }
+
+    struct Pair<A, B> {
+        first: A,
+        second: B,
+    }
+
     struct Cents(u64);
 
     struct Marker;
@@ -106,6 +117,23 @@ fn none_in_an_unknown_field_is_ignored() {
 #[test]
 fn an_explicit_field_may_have_an_alias() {
     assert_read_anywhere_by::<Aliased>(&New { amount: 5, limit: Some(0_u64) }, true);
+}
+
+#[test]
+fn a_known_field_does_not_hide_an_unknown_one_of_the_same_name() {
+    let new = || New { amount: 5, limit: Some(0_u8) };
+    let pair = Pair { first: new(), second: new() };
+    assert_read_by::<Pair<Aliased, Old>>(&pair, false);
+    assert_read_by::<Pair<Aliased, Aliased>>(&pair, true);
+
+    for known in [1, 100] {
+        let mut list = vec![Either::Pay(new()); known];
+        list.push(Either::Refund(new()));
+        assert_read_by::<Vec<Either<New<u8>, Old>>>(&list, false);
+        assert_read_by::<Vec<Either<Aliased, Aliased>>>(&list, true);
+    }
+    let map = BTreeMap::from_iter((0..100).map(|key| (key.to_string(), new())));
+    assert_read_by::<BTreeMap<String, Aliased>>(&map, true);
 }
 
 #[test]

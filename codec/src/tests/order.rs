@@ -69,6 +69,13 @@ fn the_order_of_a_temporary_list_is_ignored() {
         vec![Vec::from_iter(set.iter().copied())].serialize(to)
     }
 
+    #[derive(Serialize)]
+    struct Optional(#[serde(serialize_with = "as_some_list")] HashSet<u8>);
+
+    fn as_some_list<S: Serializer>(set: &HashSet<u8>, to: S) -> Result<S::Ok, S::Error> {
+        Some(Vec::from_iter(set.iter().copied())).serialize(to)
+    }
+
     #[derive(Clone, Serialize)]
     #[serde(into = "StoredIndex")]
     struct Index(HashSet<u8>);
@@ -93,6 +100,7 @@ fn the_order_of_a_temporary_list_is_ignored() {
     }
 
     assert!(!shows_order(|items| With(HashSet::from_iter(items))));
+    assert!(!shows_order(|items| Optional(HashSet::from_iter(items))));
     assert!(!shows_order(|items| Index(HashSet::from_iter(items))));
     assert!(!shows_order(|items| ByHand(HashSet::from_iter(items))));
 }

@@ -39,8 +39,8 @@ pub(super) struct Revocations {
 pub(super) enum RevocationsError {
     #[error(transparent)]
     File(#[from] PemError),
-    #[error("list {number} is not a valid X.509 revocation list; fetch it again")]
-    Malformed { number: usize },
+    #[error("list {position} is not a valid X.509 revocation list; fetch it again")]
+    Malformed { position: usize },
     #[error(
         "the list of `{issuer}` is not signed by the authority of that name; fetch it again, or \
          remove it"
@@ -52,8 +52,8 @@ pub(super) enum RevocationsError {
     )]
     Algorithm { issuer: String },
     #[error(
-        "the list of `{issuer}` is indirect, or has an unknown critical extension; let each \
-         authority issue a plain list"
+        "the list of `{issuer}` is indirect or a delta, or has an unknown critical extension; let \
+         each authority issue a complete list"
     )]
     Unsupported { issuer: String },
     #[error(
@@ -75,8 +75,8 @@ impl Revocations {
         let known = authorities.iter().chain(own_chain);
         let known: Vec<_> = known.filter_map(|der| certificate::parse(der)).collect();
         let mut lists = Vec::new();
-        for (number, der) in (1..).zip(pem::revocation_lists(file)?) {
-            lists.push(List::parse(der, number, &known)?);
+        for (position, der) in (1..).zip(pem::revocation_lists(file)?) {
+            lists.push(List::parse(der, position, &known)?);
         }
 
         let is_revoked = |der: &&CertificateDer<'static>| {
@@ -106,7 +106,8 @@ impl Revocations {
             if newest.iter().any(|list| list.is_older_than(old)) {
                 return Err(RevocationsError::Older { issuer: old.issuer.clone() });
             }
-            if old.is_in_effect() && !newest.iter().any(|list| list.has_series_of(old)) {
+            let has_successor = newest.iter().any(|list| list.has_same_authority_and_scope(old));
+            if old.must_stay() && !has_successor {
                 return Err(RevocationsError::Dropped { issuer: old.issuer.clone() });
             }
         }

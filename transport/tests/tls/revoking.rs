@@ -149,9 +149,14 @@ fn a_file_with_an_unusable_part_is_refused_at_the_start_and_at_a_reload() {
     let binary = der(&files.authority, 2);
     let wide = |text| utf16(text, u16::to_le_bytes);
     let after_first = |rest: &str| format!("{first}{rest}").into_bytes();
+    // The object identifier of the CRL number becomes that of the delta indicator.
+    let mut delta = binary.clone();
+    let at = delta.windows(5).position(|it| it == [6, 3, 0x55, 0x1d, 20]).expect("it is numbered");
+    delta[at + 4] = 27;
     publish(&server, &second);
 
-    let refused: [(Vec<u8>, &str); 17] = [
+    let refused: [(Vec<u8>, &str); 18] = [
+        (delta, "a delta"),
         (Vec::new(), "is empty"),
         ([first.as_bytes(), &binary].concat(), "several encodings"),
         ([&binary, first.as_bytes()].concat(), "several encodings"),

@@ -1,8 +1,8 @@
 //! Keeps stored data from the other users of a machine.
 //!
-//! New files and directories are created with a private mode, so no other user can open them in
-//! between. Existing directories keep their mode, because the operator may have made them. Systems
-//! other than Unix have no modes, and a file there inherits the rules of its directory.
+//! Files and directories are private from their creation, so no other user can ever open them.
+//! Existing directories keep their mode, because the operator may have made them. Systems other
+//! than Unix have no modes, and a file there inherits the rules of its directory.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
@@ -29,8 +29,8 @@ pub(super) fn file_options() -> OpenOptions {
     options
 }
 
-/// Takes all rights from other users for the data files in `directory`. Files of the operator, such
-/// as settings and certificates, keep their mode.
+/// Removes the permissions of group and others from the data files in `directory`. Files of the
+/// operator, such as settings and certificates, keep their mode.
 ///
 /// Failures are ignored: a file may have another owner, or its file system may have no modes, and
 /// neither must stop a start.
@@ -64,6 +64,7 @@ fn tighten_tree(directory: &Path) {
 fn tighten(path: &Path) {
     use std::os::unix::fs::PermissionsExt as _;
 
+    // This follows links, because an operator may have moved a data file.
     let Ok(metadata) = fs::metadata(path) else { return };
     let mode = metadata.permissions().mode();
     if metadata.is_file() && mode & 0o077 != 0 {
@@ -81,14 +82,18 @@ fn is_retired_directory(name: &str) -> bool {
 }
 
 fn is_data_file(name: &str) -> bool {
-    let finished = name.strip_suffix(".tmp").or_else(|| name.strip_suffix(".new")).unwrap_or(name);
+    let final_name = name.strip_suffix(".tmp").or(name.strip_suffix(".new")).unwrap_or(name);
+    let is_cut_tail = name.starts_with(|it: char| it.is_ascii_digit()) && name.ends_with(".cut");
+    let is_cut_entries = name.starts_with("cut-") && name.ends_with(".entries");
+    let is_export = name.starts_with("set-aside-") && name.ends_with(".txt");
     Name::parse(name).is_some()
         || Name::is_temporary(name)
-        || index_of(finished).is_some()
-        || name.ends_with(".cut") && name.starts_with(|it: char| it.is_ascii_digit())
-        || name.ends_with(".entries") && name.starts_with("cut-")
+        || index_of(final_name).is_some()
+        || is_cut_tail
+        || is_cut_entries
+        || is_export
         || NAMED_FILES.contains(&name)
-        || NAMED_FILES.contains(&finished)
+        || NAMED_FILES.contains(&final_name)
 }
 
 /// The files that releases before 0.2 created with the default mode. Later files are private from

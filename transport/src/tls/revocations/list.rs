@@ -22,36 +22,30 @@ pub(super) struct List {
     key_id: Option<Vec<u8>>,
     /// The public key that verifies the list, in DER. Empty until a certificate has shown it.
     signer: OnceLock<Vec<u8>>,
-    scope: Scope,
-    number: Option<BigUint>,
+    /// The distribution point, or empty. An authority may divide its revocations among several
+    /// lists, and only those of one scope replace each other.
+    scope: Vec<u8>,
+    crl_number: Option<BigUint>,
     this_update: Date,
     pub(super) next_update: Option<Date>,
     serials: BTreeSet<BigUint>,
 }
 
-/// An authority may divide its revocations among several lists. Only lists of one scope replace
-/// each other.
-#[derive(Default, PartialEq)]
-struct Scope {
-    distribution_point: Vec<u8>,
-    is_delta: bool,
-}
-
 impl List {
-    /// Parses list `number` of a file, and looks for its signer among the `known` certificates.
+    /// Parses the list at `position` in a file, and looks for its signer among `known`.
     pub(super) fn parse(
         der: Vec<u8>,
-        number: usize,
+        position: usize,
         known: &[X509Certificate<'_>],
     ) -> Result<Self, RevocationsError> {
         let Ok(([], parsed)) = parse_x509_crl(&der) else {
-            return Err(RevocationsError::Malformed { number });
+            return Err(RevocationsError::Malformed { position });
         };
         let issuer = parsed.issuer().to_string();
         if !ALGORITHMS.contains(&parsed.signature_algorithm.algorithm) {
             return Err(RevocationsError::Algorithm { issuer });
         }
-        let Some(scope) = Scope::of(&parsed) else {
+        let Some(scope) = scope_of(&parsed) else {
             return Err(RevocationsError::Unsupported { issuer });
         };
 
@@ -60,7 +54,7 @@ impl List {
             key_id: key_id(parsed.extensions()),
             signer: OnceLock::new(),
             scope,
-            number: parsed.crl_number().cloned(),
+            crl_number: parsed.crl_number().cloned(),
             this_update: Date(parsed.last_update()),
             next_update: parsed.next_update().map(Date),
             serials: parsed.iter_revoked_certificates().map(|it| it.serial().clone()).collect(),
@@ -103,8 +97,8 @@ impl List {
         if !self.serials.contains(&certificate.serial) {
             return false;
         }
-        // The noted signer alone is not enough. A peer can compute a second key that verifies a
-        // given ECDSA signature, and show it first.
+        // `self.signer` may be the wrong key: a peer can compute a second key that verifies an
+        // ECDSA signature, and present it before the real one. So the keys of this chain count too.
         let mut keys = self.signers_among(chain);
         keys.extend(self.signer());
         keys.iter().any(|key| has_signed(key, certificate))
@@ -118,14 +112,12 @@ impl List {
         self.signer.get().is_some()
     }
 
-    /// Returns whether a peer may be refused because of this list.
-    pub(super) fn is_in_effect(&self) -> bool {
-        // A complete list absorbs the delta lists before it, which may then go.
-        self.has_signer() && !self.serials.is_empty() && !self.scope.is_delta
+    /// Returns whether a reloaded file must have this list or a newer one.
+    pub(super) fn must_stay(&self) -> bool {
+        self.has_signer() && !self.serials.is_empty()
     }
 
-    /// Returns whether both lists have the same authority and the same scope.
-    pub(super) fn has_series_of(&self, other: &Self) -> bool {
+    pub(super) fn has_same_authority_and_scope(&self, other: &Self) -> bool {
         let is_same_authority = match (self.signer.get(), other.signer.get()) {
             (Some(own), Some(other)) => own == other,
             _ => self.issuer == other.issuer && self.key_id == other.key_id,
@@ -135,10 +127,10 @@ impl List {
 
     /// Returns whether `other` supersedes this list.
     pub(super) fn is_older_than(&self, other: &Self) -> bool {
-        if !self.has_series_of(other) {
+        if !self.has_same_authority_and_scope(other) {
             return false;
         }
-        match (&self.number, &other.number) {
+        match (&self.crl_number, &other.crl_number) {
             (Some(own), Some(other)) if own != other => own < other,
             // Lists of version 1 have no number, and some authorities never raise it.
             _ => self.this_update.unix_duration() < other.this_update.unix_duration(),
@@ -161,31 +153,26 @@ impl List {
     }
 }
 
-impl Scope {
-    /// Returns `None` if an extension changes the meaning of the list in a way that is not
-    /// implemented here (RFC 5280, sections 5.2 and 5.3).
-    fn of(list: &CertificateRevocationList<'_>) -> Option<Self> {
-        let mut scope = Self::default();
-        let of_entries = list.iter_revoked_certificates().flat_map(|entry| entry.extensions());
-        for extension in list.extensions().iter().chain(of_entries) {
-            match extension.parsed_extension() {
-                // The entries of an indirect list are certificates of other authorities.
-                ParsedExtension::IssuingDistributionPoint(it) if it.indirect_crl => return None,
-                ParsedExtension::IssuingDistributionPoint(_) => {
-                    scope.distribution_point = extension.value.to_vec();
-                }
-                _ if extension.oid == oid::OID_X509_EXT_DELTA_CRL_INDICATOR => {
-                    scope.is_delta = true;
-                }
-                known if extension.critical && (known.unsupported() || known.error().is_some()) => {
-                    return None;
-                }
-                // Reasons, dates and identifiers do not change which certificates are revoked.
-                _ => {}
+/// Returns `None` if an extension changes the meaning of the list in a way that is not implemented
+/// here (RFC 5280, sections 5.2 and 5.3).
+fn scope_of(list: &CertificateRevocationList<'_>) -> Option<Vec<u8>> {
+    let mut scope = Vec::new();
+    let of_entries = list.iter_revoked_certificates().flat_map(|entry| entry.extensions());
+    for extension in list.extensions().iter().chain(of_entries) {
+        match extension.parsed_extension() {
+            // The entries of an indirect list are certificates of other authorities.
+            ParsedExtension::IssuingDistributionPoint(it) if it.indirect_crl => return None,
+            ParsedExtension::IssuingDistributionPoint(_) => scope = extension.value.to_vec(),
+            // A delta list has only the changes since another list.
+            _ if extension.oid == oid::OID_X509_EXT_DELTA_CRL_INDICATOR => return None,
+            known if extension.critical && (known.unsupported() || known.error().is_some()) => {
+                return None;
             }
+            // Reasons, dates and identifiers do not change which certificates are revoked.
+            _ => {}
         }
-        Some(scope)
     }
+    Some(scope)
 }
 
 /// Returns whether the public `key`, in DER, has signed `certificate`.
@@ -212,7 +199,7 @@ fn subject_key_id<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a [u8]> 
     })
 }
 
-/// The signatures that `x509-parser` verifies. They include all that ring accepts in a chain.
+/// The signatures that `x509-parser` verifies. They include all that the crate `ring` accepts.
 const ALGORITHMS: [Oid<'static>; 8] = [
     oid::OID_PKCS1_SHA1WITHRSA,
     oid::OID_PKCS1_SHA256WITHRSA,
