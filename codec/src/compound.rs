@@ -78,7 +78,7 @@ impl<'e, 'a> Compound<'e, 'a> {
             entry: Index::default(),
             content_order: order.of_content(name),
             field_order: order.of_flattened(),
-            is_ordered: kind == Kind::Tuple || order.is_ordered(),
+            is_ordered: kind == Kind::Tuple || order.is_ordered(kind),
             place: encoder.place,
             encoder,
         })

@@ -533,7 +533,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
             && size_of::<I::IntoIter>() <= size_of::<std::slice::Iter<'_, u8>>();
         if let Some(len) = len
             && is_like_slice
-            && !self.order.is_ordered()
+            && !self.order.is_ordered(Kind::Sequence)
             && items.peek().and_then(as_byte).is_some()
         {
             return self.byte_sequence(items, len);

@@ -9,6 +9,8 @@
 
 use std::any::type_name;
 
+use crate::digest::Kind;
+
 /// Whether the order within the value that is being hashed may affect the hash.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Order {
@@ -55,11 +57,11 @@ impl Order {
 
     /// Returns whether the value is a collection that keeps the order of its elements.
     #[inline]
-    pub(crate) fn is_ordered(self) -> bool {
-        match self {
-            Self::Ignored => false,
-            Self::OfType(full_name) => is_list(full_name),
-        }
+    pub(crate) fn is_ordered(self, kind: Kind) -> bool {
+        let Self::OfType(full_name) = self else { return false };
+        let is_json_array =
+            kind == Kind::Sequence && path_of(full_name) == "serde_json::value::Value";
+        is_json_array || is_list(full_name)
     }
 }
 

@@ -82,9 +82,9 @@ fn a_take_over_excuses_no_later_loss() {
 }
 
 #[test]
-fn under_a_primary_of_0_1_1_a_replica_saves_cuts_and_reports() {
+fn with_roles_that_0_1_1_has_stored_a_replica_saves_cuts_and_reports() {
     let mut cluster = with_old_copy_leading(with_entry(2));
-    // Such a primary has a wholly random claim, and sends the same messages otherwise.
+    // Such roles have a wholly random claim.
     let mut bytes = BytesMut::new();
     cluster.roles.encode(&mut bytes);
     bytes[9..17].fill(7);

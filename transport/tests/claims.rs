@@ -199,7 +199,7 @@ async fn a_starting_node_reaches_no_gate() {
 }
 
 #[tokio::test]
-async fn a_peer_without_claims_gets_only_the_released_frames() {
+async fn a_peer_without_claims_gets_no_claims() {
     let older = Node::without_claims(1).run();
     let newer = Node::new(2, 5).run();
     newer.dial(&older);

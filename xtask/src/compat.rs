@@ -5,7 +5,7 @@
 //! | `release`, `entry_point` | the tables of what is checked |
 //! | `build`, `files` | export and build the releases |
 //! | `cases`, `cluster`, `program` | run clusters |
-//! | `contents`, `snapshots` | write and compare their keys |
+//! | `contents` | write and compare their keys |
 //! | `stored`, `systems`, `docs`, `refusal`, `accidents` | the checks |
 
 mod accidents;
@@ -19,7 +19,6 @@ mod files;
 mod program;
 mod refusal;
 mod release;
-mod snapshots;
 mod stored;
 mod systems;
 
@@ -53,7 +52,7 @@ enum Part {
     Accidents,
     /// Migrates the directories of mini-cassandra 0.1.1 under faults.
     Migration,
-    /// Lets the last release write the data for `stored` that is missing.
+    /// Lets the systems of the last release write their missing data for `stored`.
     Record,
 }
 
@@ -84,10 +83,7 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
             Part::Docs => docs::check(&builder, &report),
             Part::Refusal => refusal::check(&builder, &report)?,
             Part::Migration => systems::migrate(&builder, &report),
-            Part::Record => {
-                stored::record(&builder, &report)?;
-                systems::record(&builder, &report);
-            }
+            Part::Record => systems::record(&builder, &report),
         }
     }
     report.finish()

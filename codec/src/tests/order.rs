@@ -43,6 +43,7 @@ fn the_order_of_a_list_counts() {
     assert!(shows_order(Box::<[u8]>::from));
     assert!(shows_order(imbl::Vector::from));
     assert!(shows_order(|items| Some(Box::new(Newtype(items)))));
+    assert!(shows_order(|items| serde_json::json!({ "items": items })));
     assert!(shows_order(Variant::Newtype));
     assert!(shows_order(|items| (1, [Variant::Struct { items }])));
     assert!(shows_order(|items| Flattened { inner: Variant::Newtype(items) }));

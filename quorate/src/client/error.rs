@@ -79,7 +79,10 @@ pub enum ClientError {
         name: String,
     },
     /// The certificate of the client does not allow this request.
-    #[error("this request needs a certificate with the name `{needed}` in the cluster's domain")]
+    #[error(
+        "this request needs a certificate with the name `{needed}` in the cluster's domain, or \
+         with that label if the nodes have `tls.identities`"
+    )]
     Forbidden {
         /// The least right that allows it.
         needed: Right,

@@ -10,7 +10,7 @@ use quorate_core::{Instant, Storage, StorageError, Timer, WriteId};
 use thiserror::Error;
 
 use super::record::{Entry, Record};
-use super::writers::{Verdict, Writers};
+use super::writers::Writers;
 
 /// A storage whose syncs fail once another executor has its log.
 pub(super) struct Guarded<'a, S, T> {
@@ -27,8 +27,6 @@ pub(super) struct Identity {
     pub(super) owner: u64,
     /// The id of its generation.
     pub(super) writer: u64,
-    /// The number of records of format version 1 that it has restored.
-    pub(super) version_1_records: usize,
 }
 
 /// The cause of the storage error with which a replaced executor ends.
@@ -67,34 +65,22 @@ where
 
     /// Replays the log, and looks for a process that has replaced this executor.
     fn read(&self) -> Replay {
-        let Identity { owner, writer, version_1_records } = self.identity;
+        let Identity { owner, writer } = self.identity;
         let mut replay = Replay::default();
         let mut writers = Writers::default();
-        let mut version_1_count = 0;
         // After an error, for example during a compaction, the records so far are still valid.
         for record in self.storage.replay().map_while(Result::ok) {
             replay.cost += cost(&record);
             let last_sequence = writers.last_sequence;
-            let verdict = writers.judge(&record);
-            match record.header {
-                Some(header) if header.writer == writer => {
-                    // Records were appended between the restore and the claim of this executor. It
-                    // must start again to read them, even if it is the greater owner.
-                    let is_claim = record.entry == Entry::Owner && !replay.has_own_record;
-                    if is_claim && header.position.sequence <= last_sequence {
-                        replay.is_replaced = true;
-                    }
-                    replay.has_own_record = true;
+            writers.judge(&record);
+            if let Some(header) = record.header.filter(|header| header.writer == writer) {
+                // Records were appended between the restore and the claim of this executor. It
+                // must start again to read them, even if it is the greater owner.
+                let is_claim = record.entry == Entry::Owner && !replay.has_own_record;
+                if is_claim && header.position.sequence <= last_sequence {
+                    replay.is_replaced = true;
                 }
-                // An executor of format version 1 never stops by itself. If it has written since
-                // the restore, this executor stops instead.
-                None if verdict == Verdict::Counts => {
-                    version_1_count += 1;
-                    if replay.has_own_record || version_1_count > version_1_records {
-                        replay.is_replaced = true;
-                    }
-                }
-                _ => {}
+                replay.has_own_record = true;
             }
         }
         replay.is_replaced |= writers.owner > owner || writers.is_replaced(writer);

@@ -451,17 +451,12 @@ fn restore(
 ) -> Result<(Executor, Identity), OpenError> {
     #[expect(clippy::disallowed_methods, reason = "the id must differ between processes")]
     let writer = writer_id(quorate_core::system::random());
-    let mut identity = Identity { owner: config.owner, writer, version_1_records: 0 };
+    let identity = Identity { owner: config.owner, writer };
     // The records are streamed. A read error ends the stream, and is returned before any error that
     // the missing records cause.
     let mut failure = None;
     let records = storage.replay().map_while(|record| match record {
-        Ok(record) => {
-            if record.header.is_none() {
-                identity.version_1_records += 1;
-            }
-            Some(record)
-        }
+        Ok(record) => Some(record),
         Err(error) => {
             failure = Some(error);
             None

@@ -16,7 +16,6 @@ use quorate_transactions::saga::{
 use quorate_transport::DriveError;
 
 use super::{ID, Machine, succeed, trips};
-use crate::conformance::log_of_version_1;
 
 /// A table in a database that all processes can read and write.
 #[derive(Default)]
@@ -165,19 +164,6 @@ fn a_greater_owner_stops_the_process_before_it() {
         let [first, _] = deploy(&Table::default(), [trips(), greater], delay_millis);
         assert_eq!(first.as_deref(), Some(REPLACED), "{delay_millis} ms");
     }
-}
-
-#[test]
-fn a_process_stops_beside_one_that_writes_format_version_1() {
-    let table = Table::default();
-    let old = log_of_version_1::<Record>("sagas");
-    table.rows.lock().push(old[0].clone());
-    let (_, cause) = table.machine.time.run(table.process(trips(), succeed, async |sagas| {
-        sagas.start(SagaId(7), "trip", "").await.unwrap();
-        table.rows.lock().push(old[1].clone());
-        sagas.start(SagaId(8), "trip", "").await.unwrap_err()
-    }));
-    assert_eq!(cause.as_deref(), Some(REPLACED));
 }
 
 #[test]

@@ -85,8 +85,8 @@ pub struct TlsConfig {
     /// peer, and the list is a warning until it is found. An expired list still applies, and is a
     /// warning too.
     ///
-    /// A running process refuses a file that has an older list than the one in use, or that lacks
-    /// a list with revocations while its authority is still trusted. A restart accepts such a file.
+    /// A running process keeps a list, with a warning, if the file lacks it or has an older one. The
+    /// list goes with its authority, or at a restart.
     pub revocations: Option<PathBuf>,
 }
 
@@ -347,17 +347,18 @@ impl ListInput {
         }))
     }
 
-    /// Gives the lists to `tls`, if they are valid and may replace its present ones.
+    /// Gives the lists to `tls`, if they are valid. Also fails if a former list has to stay.
     fn apply(&self, tls: &Tls) -> Result<(), CertificatesError> {
         let invalid = |error: RevocationsError| CertificatesError::Invalid {
             key: "tls.revocations",
             reason: error.to_string(),
         };
-        let lists =
+        let mut lists =
             Revocations::parse(&self.file, &self.authorities, &self.own_chain).map_err(invalid)?;
-        lists.succeed(&tls.revocations()).map_err(invalid)?;
+        let reason = lists.succeed(&tls.revocations());
+        lists.revoke_authorities(&self.authorities);
         tls.set_revocations(lists);
-        Ok(())
+        reason.map(invalid).map_or(Ok(()), Err)
     }
 }
 
@@ -370,17 +371,16 @@ fn find_refusal(tls: &Tls, is_node: bool) -> Option<String> {
 }
 
 fn read_file(key: &'static str, path: &Path) -> Result<Vec<u8>, CertificatesError> {
-    // An error must not quote a key that was given in place of its path.
-    if path.to_string_lossy().contains("-----BEGIN") {
-        let reason = "it must be the path of a file, and not its content".to_owned();
-        return Err(CertificatesError::Invalid { key, reason });
-    }
     let mut text = Vec::new();
     match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut text)) {
         Ok(bytes) if bytes as u64 <= FILE_BYTES_MAX => Ok(text),
         Ok(_) => {
             let source = io::Error::other("it has more than 4 MiB");
             Err(CertificatesError::File { path: path.to_owned(), source })
+        }
+        Err(error) if pem::may_be_content(path) => {
+            let reason = format!("it must be the path of a file, and not its content: {error}");
+            Err(CertificatesError::Invalid { key, reason })
         }
         Err(source) => Err(CertificatesError::File { path: path.to_owned(), source }),
     }

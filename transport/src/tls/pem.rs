@@ -9,6 +9,8 @@
 //! Source: Josefsson and Leonard, "Textual Encodings of PKIX, PKCS, and CMS Structures" (RFC 7468,
 //! 2015), section 2.
 
+use std::path::Path;
+
 use encoding_rs::UTF_8;
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
@@ -83,6 +85,14 @@ pub fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemErro
 pub fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
     let first = select(items(file)?, Kind::Key)?.swap_remove(0);
     PrivateKeyDer::try_from(first).map_err(|_| PemError::Key)
+}
+
+/// Returns whether `path` may be a key that was given in place of its file, in PEM or in base64.
+/// An error must not quote such a path.
+#[must_use]
+pub fn may_be_content(path: &Path) -> bool {
+    let text = path.to_string_lossy();
+    text.contains(BEGIN) || (path.extension().is_none() && text.len() >= DATA_LENGTH_MIN)
 }
 
 /// Returns the DER of all revocation lists in `file`, which must have nothing else.

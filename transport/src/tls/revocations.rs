@@ -8,6 +8,7 @@
 
 mod list;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_rustls::pki_types::CertificateDer;
@@ -26,12 +27,14 @@ use list::{List, has_signed};
 /// not count: tools spell one name in several ways, and two authorities may share a name.
 #[derive(Default)]
 pub(super) struct Revocations {
-    lists: Vec<List>,
+    lists: Vec<Arc<List>>,
     /// The public keys of the trusted authorities, and of the chain of this process.
     known_keys: Vec<Vec<u8>>,
-    /// The trusted authorities that are revoked themselves. A peer need not show their
-    /// certificates, so its chain alone would pass.
-    revoked_authorities: Vec<CertificateDer<'static>>,
+    /// The keys that earlier files have known, and that the operator has removed since.
+    removed_keys: Vec<Vec<u8>>,
+    /// The public keys of the trusted authorities that are revoked, or below a revoked one. A peer
+    /// need not show their certificates, so its chain alone would pass.
+    revoked_keys: Vec<Vec<u8>>,
 }
 
 /// Why a file of lists is refused. Lists count from 1.
@@ -42,8 +45,8 @@ pub(super) enum RevocationsError {
     #[error("list {position} is not a valid X.509 revocation list; fetch it again")]
     Malformed { position: usize },
     #[error(
-        "the list of `{issuer}` is not signed by the authority of that name; fetch it again, or \
-         remove it"
+        "the list of `{issuer}` is not signed by the authority of that name, or has an RSA-PSS \
+         salt of another size than its hash; fetch it again, or remove it"
     )]
     NotSigned { issuer: String },
     #[error(
@@ -76,42 +79,43 @@ impl Revocations {
         let known: Vec<_> = known.filter_map(|der| certificate::parse(der)).collect();
         let mut lists = Vec::new();
         for (position, der) in (1..).zip(pem::revocation_lists(file)?) {
-            lists.push(List::parse(der, position, &known)?);
+            lists.push(Arc::new(List::parse(der, position, &known)?));
         }
 
-        let is_revoked = |der: &&CertificateDer<'static>| {
-            let Some(authority) = certificate::parse(der) else { return false };
-            lists.iter().any(|list| list.revokes(&authority, &[]))
-        };
-        let revoked_authorities = authorities.iter().filter(is_revoked).cloned().collect();
         let known_keys = known.iter().map(|it| it.public_key().raw.to_vec()).collect();
-        Ok(Self { lists, known_keys, revoked_authorities })
+        Ok(Self { lists, known_keys, ..Self::default() })
     }
 
-    /// Checks that these lists may replace `former`, and takes over the signers that peers have
-    /// shown. An outdated or half-written file would admit revoked peers again.
-    pub(super) fn succeed(&self, former: &Self) -> Result<(), RevocationsError> {
-        // The list of an authority that the operator has removed may go with it.
-        let is_removed = |key| former.knows(key) && !self.knows(key);
-        let former: Vec<_> =
-            former.newest().filter(|old| !old.signer().is_some_and(is_removed)).collect();
+    /// Prepares these lists to replace `former`. An outdated or half-written file would admit
+    /// revoked peers again, so each former list without a successor is added. Returns the reason
+    /// for one of these.
+    pub(super) fn succeed(&mut self, former: &Self) -> Option<RevocationsError> {
         for list in &self.lists {
-            for old in &former {
+            for old in &former.lists {
                 list.inherit_signer(old);
+                old.inherit_signer(list);
             }
         }
+        self.removed_keys = [&former.removed_keys[..], &former.known_keys].concat();
+        self.removed_keys.retain(|key| !self.known_keys.contains(key));
 
-        let newest: Vec<_> = self.newest().collect();
-        for old in former {
-            if newest.iter().any(|list| list.is_older_than(old)) {
-                return Err(RevocationsError::Older { issuer: old.issuer.clone() });
-            }
-            let has_successor = newest.iter().any(|list| list.has_same_authority_and_scope(old));
-            if old.must_stay() && !has_successor {
-                return Err(RevocationsError::Dropped { issuer: old.issuer.clone() });
+        let mut reason = None;
+        for old in former.newest() {
+            if let Some(found) = self.reason_to_keep(old) {
+                reason = Some(found);
+                self.lists.push(Arc::clone(old));
             }
         }
-        Ok(())
+        reason
+    }
+
+    /// Notes which of the trusted `authorities` are revoked, or below a revoked one.
+    pub(super) fn revoke_authorities(&mut self, authorities: &[CertificateDer<'_>]) {
+        let mut valid: Vec<_> =
+            authorities.iter().filter_map(|it| certificate::parse(it)).collect();
+        while let Some(at) = valid.iter().position(|authority| self.has(authority, &[])) {
+            self.revoked_keys.push(valid.swap_remove(at).public_key().raw.to_vec());
+        }
     }
 
     /// Returns whether a certificate of `chain` is revoked.
@@ -149,18 +153,26 @@ impl Revocations {
         warnings
     }
 
-    fn knows(&self, key: &[u8]) -> bool {
-        self.known_keys.iter().any(|known| known == key)
+    fn reason_to_keep(&self, old: &List) -> Option<RevocationsError> {
+        // The list of a removed authority may go with it, or later.
+        if self.removed_keys.iter().any(|key| old.signer() == Some(key)) {
+            return None;
+        }
+
+        let issuer = old.issuer.clone();
+        match self.newest().find(|list| list.has_same_authority_and_scope(old)) {
+            Some(list) => list.is_older_than(old).then_some(RevocationsError::Older { issuer }),
+            None => (!old.is_empty()).then_some(RevocationsError::Dropped { issuer }),
+        }
     }
 
     fn has(&self, certificate: &X509Certificate<'_>, chain: &[X509Certificate<'_>]) -> bool {
-        let mut revoked = self.revoked_authorities.iter().filter_map(|der| certificate::parse(der));
         self.lists.iter().any(|list| list.revokes(certificate, chain))
-            || revoked.any(|authority| has_signed(authority.public_key().raw, certificate))
+            || self.revoked_keys.iter().any(|key| has_signed(key, certificate))
     }
 
     /// Returns the lists that no other one in the file supersedes.
-    fn newest(&self) -> impl Iterator<Item = &List> {
+    fn newest(&self) -> impl Iterator<Item = &Arc<List>> {
         self.lists.iter().filter(|list| !self.lists.iter().any(|other| list.is_older_than(other)))
     }
 }
@@ -170,8 +182,10 @@ impl Revocations {
 pub fn fuzz_revocations(file: &[u8], authority: &[u8]) {
     let chain = [authority, file].map(|der| CertificateDer::from(der.to_vec()));
     for known in [&chain[..1], &[]] {
-        if let Ok(lists) = Revocations::parse(file, known, &[]) {
-            assert!(lists.succeed(&lists).is_ok());
+        let parse = || Revocations::parse(file, known, &[]);
+        if let (Ok(mut lists), Ok(former)) = (parse(), parse()) {
+            assert!(lists.succeed(&former).is_none());
+            lists.revoke_authorities(known);
             std::hint::black_box((lists.has_any(&chain), lists.has_any(&chain[..1])));
             std::hint::black_box(lists.warnings(Duration::MAX));
         }

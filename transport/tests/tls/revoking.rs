@@ -253,14 +253,52 @@ fn a_list_of_an_unknown_authority_is_a_warning_until_a_peer_shows_its_key() {
 fn a_revoked_authority_is_refused_even_if_it_is_trusted_and_not_shown() {
     let files = Files::new();
     let issuer = intermediate(&files.authority, |it| it.serial_number = Some(7.into()));
+    let lower = intermediate(&issuer, |it| it.distinguished_name.push(DnType::CommonName, "lower"));
     let server = files.issue(ONE, 1);
-    let client = load(files.config(&issuer, TWO, 2));
-    fs::write(&server.config.authorities, files.authority.0.pem() + &issuer.0.pem()).unwrap();
-    assert_eq!(publish(&server, pem(&files.authority, 99)), "");
-    assert!(admits(&server, &client));
+    let authorities = [&lower, &files.authority, &issuer].map(|it| it.0.pem()).concat();
+    for authority in [&issuer, &lower] {
+        let client = load(files.config(authority, TWO, 2));
+        fs::write(&server.config.authorities, &authorities).unwrap();
+        assert_eq!(publish(&server, pem(&files.authority, 99)), "");
+        assert!(admits(&server, &client));
 
-    assert_eq!(publish(&server, pem(&files.authority, 7)), "");
-    assert!(!admits(&server, &client));
+        assert_eq!(publish(&server, pem(&files.authority, 7)), "");
+        assert!(!admits(&server, &client));
+    }
+}
+
+#[test]
+fn the_list_of_an_intermediate_stays_before_and_after_a_peer_has_shown_its_key() {
+    let files = Files::new();
+    let [issuer, twin] = [(); 2].map(|()| intermediate(&files.authority, |_| {}));
+    let client = client_of(&files, &issuer, 2);
+    let list = |authority, serial| {
+        pem_with(authority, serial, |it| {
+            it.key_identifier_method = rcgen::KeyIdMethod::PreSpecified(vec![1]);
+        })
+    };
+    let server = restart(&files.issue(ONE, 1), list(&issuer, 2)).unwrap();
+    for file in [pem(&files.authority, 99), list(&twin, 99)] {
+        assert!(publish(&server, file).contains("lacks the list"));
+        assert!(!admits(&server, &client));
+    }
+
+    // The other lists of such a file apply nevertheless.
+    assert!(publish(&server, pem(&files.authority, 3)).contains("lacks the list"));
+    assert!(!admits(&server, &files.issue(TWO, 3)));
+}
+
+#[test]
+fn no_error_quotes_a_key_that_is_given_in_place_of_its_path() {
+    let files = Files::new();
+    let mut config = files.config(&files.authority, ONE, 1);
+    let key = fs::read_to_string(&config.key).unwrap();
+    let lines: Vec<_> = key.lines().filter(|line| !line.starts_with('-')).collect();
+    for value in [key.clone(), lines.concat(), lines[0].to_owned(), lines.concat().repeat(3)] {
+        config.key = value.into();
+        let error = Certificates::load(config.clone(), Vec::new()).unwrap_err().to_string();
+        assert!(error.contains("not its content") && !error.contains(lines[0]), "{error}");
+    }
 }
 
 #[test]
@@ -305,7 +343,7 @@ fn a_list_may_go_with_its_authority_or_after_it() {
 
         fs::write(&server.config.authorities, files.authority.0.pem()).unwrap();
         if goes_later {
-            assert!(publish(&server, &both).contains("has not applied yet"));
+            assert_eq!(publish(&server, &both), "");
         }
         assert_eq!(publish(&server, &kept), "");
     }

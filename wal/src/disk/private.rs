@@ -82,7 +82,8 @@ fn is_retired_directory(name: &str) -> bool {
 }
 
 fn is_data_file(name: &str) -> bool {
-    let final_name = name.strip_suffix(".tmp").or(name.strip_suffix(".new")).unwrap_or(name);
+    let final_name =
+        name.strip_suffix(".tmp").or_else(|| name.strip_suffix(".new")).unwrap_or(name);
     let is_cut_tail = name.starts_with(|it: char| it.is_ascii_digit()) && name.ends_with(".cut");
     let is_cut_entries = name.starts_with("cut-") && name.ends_with(".entries");
     let is_export = name.starts_with("set-aside-") && name.ends_with(".txt");

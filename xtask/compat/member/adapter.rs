@@ -15,7 +15,7 @@ pub(crate) trait Adapter: Sized + 'static {
     }
 
     /// Takes the place of `write` in an entry point without keys: finishes the work that the
-    /// recorder has left open, and checks its results.
+    /// release has left open, and checks its results.
     async fn resume(&self) -> Result {
         Err("this entry point has keys".into())
     }
@@ -67,5 +67,5 @@ pub(crate) const FILLER_KEY: &str = "filler";
 pub(crate) const FILLER_BYTES: usize = 512 << 10;
 
 /// The result of a step names its program, which shows a finished step that runs again.
-pub(crate) const WRITER: &str = if cfg!(feature = "released") { RELEASE } else { "today" };
+pub(crate) const WRITER: &str = "today";
 pub(crate) const RELEASE: &str = "the release";

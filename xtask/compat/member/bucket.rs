@@ -36,8 +36,7 @@ impl Adapter for Objects {
         }
         let bucket = Bucket::open(store.clone(), Config::default()).await?;
 
-        let mut config = HostConfig::new(arguments.node(), "trips", arguments.peers());
-        config.bootstrap = cfg!(feature = "released");
+        let config = HostConfig::new(arguments.node(), "trips", arguments.peers());
         let host = Host::builder(config).storage(bucket.storages("trips")).start().await?;
         let sagas = Workflows::on(&host, "sagas", workflows::functions()).await?;
         let trips = Trips { sagas, node: arguments.node() };
@@ -62,7 +61,7 @@ impl Adapter for Objects {
     }
 }
 
-/// Wins an election that the recorder has won twice.
+/// Wins an election that the release has won twice.
 pub(crate) async fn expect_later_token(election: Election) -> Result {
     let lock = election.with_ttl(TTL).campaign().await?;
     if lock.token().0 <= 2 {

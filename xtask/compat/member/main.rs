@@ -15,9 +15,6 @@ mod on_disk;
 mod participant;
 mod raft;
 mod raft_store;
-// `cargo xtask compat record` adds this feature to the copy that it builds with released crates.
-#[cfg(feature = "released")]
-mod recorder;
 mod register;
 mod replica;
 mod replicated;

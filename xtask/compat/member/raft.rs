@@ -34,8 +34,6 @@ pub(crate) use answer;
 pub(crate) fn describe(status: &Status) -> String {
     let status = json!({
         "leader": status.raft.leader.map(|leader| leader.0),
-        "commit_index": status.raft.commit_index.0,
-        "snapshot_index": status.raft.snapshot_index.0,
         "members": status.membership.to_string(),
     });
     status.to_string()

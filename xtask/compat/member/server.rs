@@ -73,11 +73,6 @@ async fn route(parts: &[Part], words: &[&str]) -> Result<String> {
         _ => (parts.first(), words),
     };
     let part = part.ok_or("there is no such part")?;
-
-    #[cfg(feature = "released")]
-    if let ["recorder", words @ ..] = words {
-        return crate::recorder::answer(part, words).await.map(|()| String::new());
-    }
     part.service.serve(words).await
 }
 

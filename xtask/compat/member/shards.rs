@@ -51,16 +51,6 @@ impl Adapter for Ranges {
         Ok(contents)
     }
 
-    /// Makes the first range split. A replica writes a marker after each 4 KiB.
-    async fn fill(&self) -> Result {
-        // The range is measured in the background, and is too large only while it has the filler.
-        self.write(FILLER_KEY, Some(&"x".repeat(8 << 10))).await?;
-        while self.0.ranges().await?.len() < 2 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        self.write(FILLER_KEY, None).await
-    }
-
     async fn answer(&self, words: &[&str]) -> Result<String> {
         raft::answer!(self.0, words)
     }

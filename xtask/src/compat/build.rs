@@ -47,31 +47,14 @@ impl Builder<'_> {
         Ok(copied)
     }
 
-    /// Builds the `kv` of the last release, and today's source of `member` with its crates. This
-    /// works only until today's API changes.
-    pub(super) fn recorder(&self) -> Result<Build, String> {
-        let workspace = self.export(Release::LAST, "recorder")?;
-        let ours = self.root.join("xtask/compat");
-        let theirs = workspace.join("xtask/compat");
-        files::copy(&ours.join("member"), &theirs.join("member"))?;
-
-        let features = "programs = [\"released\"]\nreleased = []";
-        let manifest = files::read(&ours.join("Cargo.toml"))?.replace("programs = []", features);
-        files::write(&theirs.join("Cargo.toml"), &manifest)?;
-        self.build(&workspace, Release::LAST, "quorate-compat/programs")
-    }
-
     /// Builds the `kv` and the `member` that `release` has.
     pub(super) fn released(&self, release: Release) -> Result<Build, String> {
-        self.build(&self.export(release, "source")?, release, "quorate-compat/unreleased")
-    }
-
-    fn build(&self, workspace: &Path, release: Release, feature: &str) -> Result<Build, String> {
-        let mut cargo = self.cargo(workspace);
-        cargo.args(["build", "--quiet", "--workspace", "--features", feature]);
+        let workspace = self.export(release, "source")?;
+        let mut cargo = self.cargo(&workspace);
+        cargo.args(["build", "--quiet", "--workspace", "--features", "quorate-compat/unreleased"]);
         cargo.args(["--example", "kv", "--example", "member"]);
         succeed(&mut cargo).map_err(|why| format!("{release} does not build: {why}"))?;
-        Ok(Build { release: Some(release), directory: executables(workspace).join("examples") })
+        Ok(Build { release: Some(release), directory: executables(&workspace).join("examples") })
     }
 
     /// Writes the files of `release` into a new directory for one `purpose`, and returns it. They

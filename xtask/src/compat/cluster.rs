@@ -37,8 +37,6 @@ struct Node<'a> {
 /// The part of the status that all programs with Raft print.
 #[derive(Debug, Deserialize)]
 pub(super) struct Status {
-    pub(super) commit_index: u64,
-    pub(super) snapshot_index: u64,
     pub(super) members: String,
 }
 
@@ -174,15 +172,6 @@ impl<'a> Cluster<'a> {
         outcome.map_err(|why| format!("waited in vain until n{node} {description}: {why}"))
     }
 
-    /// Returns the greatest commit index of the running nodes.
-    pub(super) fn commit_index(&self) -> Result<u64, String> {
-        let mut committed = 0;
-        for node in self.nodes() {
-            committed = committed.max(self.wait_for(node, "answers", |_| true)?.commit_index);
-        }
-        Ok(committed)
-    }
-
     /// Asks a node to add `node` to the members.
     pub(super) fn add(&self, node: u64) -> Result<(), String> {
         let id = node.to_string();
@@ -208,14 +197,6 @@ impl<'a> Cluster<'a> {
     /// Returns the directory of a node.
     pub(super) fn data(&self, node: u64) -> PathBuf {
         self.directory.join(format!("n{node}"))
-    }
-
-    /// Returns the directory of the entry point at a running node.
-    pub(super) fn part_data(&self, node: u64) -> PathBuf {
-        if self.running[&node].program.parts.is_empty() {
-            return self.data(node);
-        }
-        self.data(node).join(self.entry_point.name)
     }
 
     /// Returns the command for a process with the ports and the directory of `node`, and this `id`.

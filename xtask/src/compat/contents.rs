@@ -62,24 +62,6 @@ fn delete(cluster: &Cluster<'_>, written: &mut Contents, key: &str) -> Result<()
     Ok(())
 }
 
-/// Returns the contents of the first running node.
-pub(super) fn read(cluster: &Cluster<'_>) -> Result<Contents, String> {
-    cluster.retry(|| read_matching(cluster, cluster.nodes()[0], &Contents::new(), Match::AtLeast))
-}
-
-/// Waits until all running nodes have the `expected` values and agree in the further words. Returns
-/// their contents.
-pub(super) fn agreed(cluster: &Cluster<'_>, expected: &Contents) -> Result<Contents, String> {
-    cluster.retry(|| {
-        let nodes = cluster.nodes();
-        let first = read_matching(cluster, nodes[0], expected, Match::Values)?;
-        for node in &nodes[1..] {
-            read_matching(cluster, *node, &first, Match::Exactly)?;
-        }
-        Ok(first)
-    })
-}
-
 /// Waits until the contents of each running node match.
 pub(super) fn expect(cluster: &Cluster<'_>, expected: &Contents, how: Match) -> Result<(), String> {
     for node in cluster.nodes() {

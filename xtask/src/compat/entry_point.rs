@@ -39,10 +39,6 @@ impl EntryPoint {
     pub(super) fn has_keys(self) -> bool {
         self.kind != Kind::Local && self != DATABASE_WORKFLOWS
     }
-
-    pub(super) fn can_change_members(self) -> bool {
-        matches!(self.kind, Kind::Raft | Kind::Shards)
-    }
 }
 
 pub(super) const KV: EntryPoint = EntryPoint::new("kv", Kind::Raft, Release::First);

@@ -5,15 +5,13 @@
 //! | `NAME.tar.xz` | the directories of the nodes, a dump of their database, or a backup |
 //! | `NAME.json` | the [`Answers`] of the released nodes; before 0.1.2, only the contents |
 
-mod recorder;
 mod recording;
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-pub(super) use self::recorder::record;
 use self::recording::{Ending, Recording};
 use super::build::Builder;
 use super::cases::Report;
@@ -25,7 +23,7 @@ use super::program::Program;
 use super::release::Release;
 
 /// What a released cluster has returned before it ended.
-#[derive(Default, Deserialize, Serialize)]
+#[derive(Default, Deserialize)]
 struct Answers {
     /// Nodes store addresses, so they get the same ports again. `None` if any ports will do.
     first_port: Option<u16>,

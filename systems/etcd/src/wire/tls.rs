@@ -167,6 +167,9 @@ impl PemFile {
     }
 
     fn parse<T>(&self, read: fn(&[u8]) -> Result<T, PemError>) -> Result<T, Failure> {
+        if self.bytes.is_err() && pem::may_be_content(&self.path) {
+            return Err("cannot read a file for TLS: give its path, and not its content".into());
+        }
         let name = self.path.display();
         let bytes = self.bytes.as_ref().map_err(|error| format!("cannot read {name}: {error}"))?;
         Ok(read(bytes).map_err(|error| format!("cannot use {name}: {error}"))?)

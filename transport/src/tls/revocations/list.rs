@@ -78,10 +78,10 @@ impl List {
         }
     }
 
-    /// Notes the signer of `former`, if it has also signed this list.
-    pub(super) fn inherit_signer(&self, former: &Self) {
+    /// Notes the signer of `other`, if it has also signed this list.
+    pub(super) fn inherit_signer(&self, other: &Self) {
         if !self.has_signer()
-            && let Some(key) = former.signer.get()
+            && let Some(key) = other.signer.get()
             && parse_x509_crl(&self.der).is_ok_and(|(_, list)| is_signed_by(&list, key))
         {
             _ = self.signer.set(key.clone());
@@ -112,15 +112,14 @@ impl List {
         self.signer.get().is_some()
     }
 
-    /// Returns whether a reloaded file must have this list or a newer one.
-    pub(super) fn must_stay(&self) -> bool {
-        self.has_signer() && !self.serials.is_empty()
+    pub(super) fn is_empty(&self) -> bool {
+        self.serials.is_empty()
     }
 
     pub(super) fn has_same_authority_and_scope(&self, other: &Self) -> bool {
         let is_same_authority = match (self.signer.get(), other.signer.get()) {
-            (Some(own), Some(other)) => own == other,
-            _ => self.issuer == other.issuer && self.key_id == other.key_id,
+            (None, None) => self.issuer == other.issuer && self.key_id == other.key_id,
+            (own, other) => own == other,
         };
         is_same_authority && self.scope == other.scope
     }

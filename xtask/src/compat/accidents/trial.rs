@@ -122,7 +122,7 @@ impl<'a, 'b> Trial<'a, 'b> {
         files::copy(&self.snapshot(node), &self.cluster.data(node))
     }
 
-    /// Leaves the stopped `node` without claims of its peers, as if it had run 0.1.1.
+    /// Leaves the stopped `node` without claims of its peers, as in a directory of 0.1.1.
     pub(super) fn forget_claims(&self, node: u64) -> Result<(), String> {
         let path = self.handle_data(node).join("HISTORY");
         let file = fs::File::options().write(true).open(&path);

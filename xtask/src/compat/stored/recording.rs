@@ -97,10 +97,6 @@ impl Recording {
         builder.root.join("xtask/compat/stored").join(name)
     }
 
-    pub(super) const fn is_on_hosts(&self) -> bool {
-        self.hosts.is_some()
-    }
-
     pub(super) fn parts(&self) -> Vec<EntryPoint> {
         match self.hosts {
             Some(hosts) => hosts.parts.iter().map(|name| EntryPoint::named(name)).collect(),
