@@ -65,7 +65,7 @@ impl Catalog {
 
         let names = sqlx::query_as(NAMES).persistent(false);
         let (role, database, takes_unicode) = names.fetch_one(&mut *tx).await?;
-        let mut catalog = Self { schema, role, database, takes_unicode };
+        let catalog = Self { schema, role, database, takes_unicode };
 
         match catalog.prepare(&mut tx, config).await {
             Ok(()) => tx.commit().await?,
@@ -91,7 +91,7 @@ impl Catalog {
     }
 
     /// Applies the missing migrations, and checks the rights on all tables.
-    async fn prepare(&mut self, tx: &mut PgConnection, config: &Config) -> Result<(), Error> {
+    async fn prepare(&self, tx: &mut PgConnection, config: &Config) -> Result<(), Error> {
         // `create .. if not exists` fails if it runs concurrently, so replicas take turns.
         let lock = lock_number(&[b"migration", config.schema.as_bytes()]);
         sqlx::query("select pg_advisory_xact_lock($1)").bind(lock).execute(&mut *tx).await?;

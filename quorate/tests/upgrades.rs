@@ -1,5 +1,7 @@
 //! Rolling upgrades of the user's program, and commands that stop every node.
 
+#![expect(clippy::disallowed_types, reason = "users have hash sets")]
+
 use futures::future::join_all;
 use quorate::quorate_consensus::LogId;
 use quorate::simulated::{Limits, Options};
@@ -282,7 +284,6 @@ async fn nodes_without_a_majority_of_equal_states_report_the_difference_and_cont
 
 /// A state that copies a hash set into a list if it is told to. The order is then random.
 #[derive(Clone, Default, Deserialize, Serialize)]
-#[expect(clippy::disallowed_types, reason = "users have them")]
 struct Guests {
     set: std::collections::HashSet<u64>,
     list: Vec<u64>,

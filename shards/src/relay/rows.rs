@@ -7,7 +7,7 @@ use crate::request::{Extent, Outcome, Read};
 
 impl Relay {
     /// Returns the outcome of a confirmed read that must not reach the state.
-    pub(super) fn refuse_row_read(&mut self, number: u32, read: &Read) -> Option<Outcome> {
+    pub(super) fn refuse_row_read(&self, number: u32, read: &Read) -> Option<Outcome> {
         let is_for_leader = matches!(read.extent, Extent::Key | Extent::Scan { .. });
         if !self.setup.layout.has_transactions || !is_for_leader {
             return None;

@@ -109,7 +109,7 @@ impl StateMachine for New {
             Command::Double => self.number *= 2,
             #[expect(clippy::disallowed_types, reason = "this is the mistake of a user")]
             Command::Shuffle => {
-                self.shuffled.extend(std::collections::HashSet::<u8>::from_iter(0..50))
+                self.shuffled.extend(std::collections::HashSet::<u8>::from_iter(0..50));
             }
         }
         self.number()

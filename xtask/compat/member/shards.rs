@@ -1,13 +1,11 @@
 //! `Shards` on redb, with ranges so small that a few keys split them.
 
-use std::time::Duration;
-
 use quorate::{Query, StateMachine};
 use quorate_redb::Redb;
 use quorate_shards::{KeyRange, Layout, Shards};
 use serde::{Deserialize, Serialize};
 
-use crate::adapter::{Adapter, Contents, FILLER_KEY, Result};
+use crate::adapter::{Adapter, Contents, Result};
 use crate::arguments::Arguments;
 use crate::raft;
 
