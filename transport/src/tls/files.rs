@@ -85,8 +85,8 @@ pub struct TlsConfig {
     /// peer, and the list is a warning until it is found. An expired list still applies, and is a
     /// warning too.
     ///
-    /// A running process keeps a list, with a warning, if the file lacks it or has an older one. The
-    /// list goes with its authority, or at a restart.
+    /// A running process keeps a list, with a warning, if the file lacks it or has an older one.
+    /// The list goes with its authority, or at a restart.
     pub revocations: Option<PathBuf>,
 }
 
