@@ -347,7 +347,7 @@ impl ListInput {
         }))
     }
 
-    /// Gives the lists to `tls`, if they are valid. Also fails if a former list has to stay.
+    /// Gives the lists to `tls`, if they are valid.
     fn apply(&self, tls: &Tls) -> Result<(), CertificatesError> {
         let invalid = |error: RevocationsError| CertificatesError::Invalid {
             key: "tls.revocations",
@@ -355,10 +355,10 @@ impl ListInput {
         };
         let mut lists =
             Revocations::parse(&self.file, &self.authorities, &self.own_chain).map_err(invalid)?;
-        let reason = lists.succeed(&tls.revocations());
+        lists.succeed(&tls.revocations());
         lists.revoke_authorities(&self.authorities);
         tls.set_revocations(lists);
-        reason.map(invalid).map_or(Ok(()), Err)
+        Ok(())
     }
 }
 

@@ -27,7 +27,10 @@ use list::{List, has_signed};
 /// not count: tools spell one name in several ways, and two authorities may share a name.
 #[derive(Default)]
 pub(super) struct Revocations {
+    /// The lists of the file, and those in `kept`.
     lists: Vec<Arc<List>>,
+    /// The former lists that have no successor in the file.
+    kept: Vec<(Arc<List>, Gap)>,
     /// The public keys of the trusted authorities, and of the chain of this process.
     known_keys: Vec<Vec<u8>>,
     /// The keys that earlier files have known, and that the operator has removed since.
@@ -59,13 +62,15 @@ pub(super) enum RevocationsError {
          each authority issue a complete list"
     )]
     Unsupported { issuer: String },
-    #[error(
-        "the list of `{issuer}` is older than the one in use; fetch the newest one, or restart to \
-         go back"
-    )]
-    Older { issuer: String },
-    #[error("the file lacks the list of `{issuer}`; add it again, or restart to go without it")]
-    Dropped { issuer: String },
+}
+
+/// Why a file does not replace a former list.
+#[derive(Debug, Error)]
+enum Gap {
+    #[error("the file's list is older than the one in use: fetch the newest one, or restart")]
+    Older,
+    #[error("the file lacks the list: add it again, or restart to go without it")]
+    Missing,
 }
 
 impl Revocations {
@@ -87,9 +92,8 @@ impl Revocations {
     }
 
     /// Prepares these lists to replace `former`. An outdated or half-written file would admit
-    /// revoked peers again, so each former list without a successor is added. Returns the reason
-    /// for one of these.
-    pub(super) fn succeed(&mut self, former: &Self) -> Option<RevocationsError> {
+    /// revoked peers again, so each former list without a successor is kept.
+    pub(super) fn succeed(&mut self, former: &Self) {
         for list in &self.lists {
             for old in &former.lists {
                 list.inherit_signer(old);
@@ -99,14 +103,12 @@ impl Revocations {
         self.removed_keys = [&former.removed_keys[..], &former.known_keys].concat();
         self.removed_keys.retain(|key| !self.known_keys.contains(key));
 
-        let mut reason = None;
         for old in former.newest() {
-            if let Some(found) = self.reason_to_keep(old) {
-                reason = Some(found);
+            if let Some(gap) = self.gap_for(old) {
                 self.lists.push(Arc::clone(old));
+                self.kept.push((Arc::clone(old), gap));
             }
         }
-        reason
     }
 
     /// Notes which of the trusted `authorities` are revoked, or below a revoked one.
@@ -133,11 +135,17 @@ impl Revocations {
         chain.iter().any(|certificate| self.has(certificate, &chain))
     }
 
-    /// Returns the lists that have expired or have not applied yet. `now` is a Unix time.
+    /// Describes the lists that are kept, expired or not applied yet. `now` is a Unix time.
     pub(super) fn warnings(&self, now: Duration) -> Vec<String> {
         let mut warnings = Vec::new();
         for list in self.newest() {
             let name = format!("the list of `{}` in `tls.revocations`", list.issuer);
+            match self.kept.iter().find(|(kept, _)| Arc::ptr_eq(kept, list)) {
+                // The operator may have removed the list of a wrong authority, as advised below.
+                Some((_, Gap::Missing)) if !list.has_signer() => continue,
+                Some((_, gap)) => warnings.push(format!("{name} stays in use, because {gap}")),
+                None => {}
+            }
             if !list.has_signer() {
                 warnings.push(format!(
                     "{name} has not applied yet, because neither `tls.authorities` nor a peer has \
@@ -153,16 +161,15 @@ impl Revocations {
         warnings
     }
 
-    fn reason_to_keep(&self, old: &List) -> Option<RevocationsError> {
+    fn gap_for(&self, old: &List) -> Option<Gap> {
         // The list of a removed authority may go with it, or later.
         if self.removed_keys.iter().any(|key| old.signer() == Some(key)) {
             return None;
         }
 
-        let issuer = old.issuer.clone();
         match self.newest().find(|list| list.has_same_authority_and_scope(old)) {
-            Some(list) => list.is_older_than(old).then_some(RevocationsError::Older { issuer }),
-            None => (!old.is_empty()).then_some(RevocationsError::Dropped { issuer }),
+            Some(list) => list.is_older_than(old).then_some(Gap::Older),
+            None => (!old.is_empty()).then_some(Gap::Missing),
         }
     }
 
@@ -184,7 +191,8 @@ pub fn fuzz_revocations(file: &[u8], authority: &[u8]) {
     for known in [&chain[..1], &[]] {
         let parse = || Revocations::parse(file, known, &[]);
         if let (Ok(mut lists), Ok(former)) = (parse(), parse()) {
-            assert!(lists.succeed(&former).is_none());
+            lists.succeed(&former);
+            assert!(lists.kept.is_empty());
             lists.revoke_authorities(known);
             std::hint::black_box((lists.has_any(&chain), lists.has_any(&chain[..1])));
             std::hint::black_box(lists.warnings(Duration::MAX));

@@ -191,9 +191,13 @@ fn a_list_loads_despite_the_own_certificate_and_outlasts_bad_files() {
     fs::write(&own.config.key, "").unwrap();
     assert!(publish(&own, der(&files.authority, 1)).contains("it is revoked"));
 
-    for bad in [String::new(), files.authority.0.pem(), pem(&Authority::new(), 99)] {
+    for (bad, reason) in [
+        (String::new(), "lists stay"),
+        (files.authority.0.pem(), "lists stay"),
+        (pem(&Authority::new(), 99), "stays in use"),
+    ] {
         let warning = publish(&own, bad);
-        assert!(warning.contains("lists stay") && warning.contains("it is revoked"), "{warning}");
+        assert!(warning.contains(reason) && warning.contains("it is revoked"), "{warning}");
     }
 }
 
@@ -279,8 +283,9 @@ fn the_list_of_an_intermediate_stays_before_and_after_a_peer_has_shown_its_key()
     };
     let server = restart(&files.issue(ONE, 1), list(&issuer, 2)).unwrap();
     for file in [pem(&files.authority, 99), list(&twin, 99)] {
-        assert!(publish(&server, file).contains("lacks the list"));
+        publish(&server, file);
         assert!(!admits(&server, &client));
+        assert!(server.warning().unwrap().contains("lacks the list"));
     }
 
     // The other lists of such a file apply nevertheless.
@@ -319,7 +324,7 @@ fn an_older_or_missing_list_does_not_replace_the_one_in_use() {
         let foreign = pem(&Authority::new(), 99);
         for (file, reason) in [(lower, "is older"), (earlier, "is older"), (foreign, "lacks")] {
             let warning = publish(&server, file);
-            assert!(warning.contains("lists stay") && warning.contains(reason), "{warning}");
+            assert!(warning.contains("stays in use") && warning.contains(reason), "{warning}");
             assert!(!admits(&server, &client));
         }
 
