@@ -172,7 +172,7 @@ fn a_mistake_at_the_start_gives_one_line_that_names_it() {
         ("--listen 127.0.0.1:0 --data n1 --id 2 --peers 2=127.0.0.1:0", "runs node 2"),
         ("--listen 127.0.0.1:0 --data n1 --id 1 --peers 1=127.0.0.1:0", "a node runs there"),
         ("--listen 127.0.0.1:0 --data n2 --id 2 --peers 1=127.0.0.1:0", "no address for 2"),
-        ("--cert-file n1/NODE --key-file n1/NODE", "n1/NODE has no certificate"),
+        ("--cert-file n1/NODE --key-file n1/NODE", "n1/NODE: there is no line `-----BEGIN`"),
     ] {
         let output =
             Command::new(PROGRAM).args(arguments.split(' ')).current_dir(&root).output().unwrap();
