@@ -78,7 +78,8 @@ impl Store {
     }
 
     /// Removes a dead member for good, also during another change. **Writes that only this node has
-    /// are lost**, as those with [`Copies::One`] may be. Quorum writes are kept.
+    /// are lost**, as those with [`Copies::One`](crate::Copies::One) may be. Quorum writes are
+    /// kept.
     ///
     /// Keep the node switched off. If it returns, it accepts such writes until it reaches a member.
     ///
