@@ -21,6 +21,7 @@ use super::entry_point::{KV, Kind};
 use super::files::{self, succeed};
 use super::program::Program;
 use super::release::Release;
+use crate::shell;
 
 /// What a released cluster has returned before it ended.
 #[derive(Default, Deserialize)]
@@ -46,7 +47,23 @@ pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), St
         let count: usize = answers.contents.values().map(Contents::len).sum();
         Ok(format!("the nodes {:?} have exactly its {count} keys", answers.nodes))
     });
+
+    report.run("stored vectors", || read_vectors(builder));
     Ok(())
+}
+
+/// Runs the tests that have released bytes. They cover the records that no recording has, such as
+/// those of 0.1.0 that users keep in their own storage.
+fn read_vectors(builder: &Builder<'_>) -> Result<String, String> {
+    let mut cargo = shell::cargo(builder.root);
+    cargo.args(["test", "--quiet", "--workspace", "--tests", "--"]).args(MODULES_WITH_VECTORS);
+    let output = cargo.output().map_err(|error| error.to_string())?;
+
+    let printed = String::from_utf8_lossy(&output.stdout);
+    if !output.status.success() {
+        return Err(format!("{printed}{}", String::from_utf8_lossy(&output.stderr)));
+    }
+    Ok(format!("{} tests pass", shell::tests_run(&printed)))
 }
 
 fn read_answers(builder: &Builder<'_>, recording: &Recording) -> Result<Answers, String> {
@@ -153,6 +170,9 @@ fn start_restored<'a>(
         command.arg("--restore").arg(backup).args(flags);
     })
 }
+
+const MODULES_WITH_VECTORS: [&str; 4] =
+    ["conformance::", "formats::", "released::", "form::tests::"];
 
 const DUMP: &str = "tables.sql";
 const BACKUP: &str = "backup";

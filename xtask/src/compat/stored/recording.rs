@@ -31,6 +31,9 @@ pub(super) enum Ending {
     Backup,
     /// A backup was restored, and the nodes have not started since.
     Restored,
+    /// The nodes had continued on the data of the first release with their entry point, and were
+    /// killed. Their logs have the entries that only an upgrade writes.
+    Upgraded,
 }
 
 /// Three hosts with several parts.
@@ -46,7 +49,7 @@ impl Recording {
         let mut all = Vec::new();
         for entry_point in entry_point::ALL {
             for release in entry_point.since.and_later() {
-                for &ending in endings_of(entry_point, release) {
+                for ending in endings_of(entry_point, release) {
                     all.push(Self { release, ending, subject: entry_point.name, hosts: None });
                 }
             }
@@ -88,6 +91,7 @@ impl Recording {
             Ending::HalfAdded => "-half-added",
             Ending::Backup => "-backup",
             Ending::Restored => "-restored",
+            Ending::Upgraded => "-upgraded",
         };
         format!("{}{suffix}", self.subject)
     }
@@ -116,18 +120,24 @@ impl Recording {
 }
 
 /// Returns the endings of an entry point that runs standalone.
-fn endings_of(entry_point: EntryPoint, release: Release) -> &'static [Ending] {
+fn endings_of(entry_point: EntryPoint, release: Release) -> Vec<Ending> {
     if release < Release::V0_1_2 || entry_point == KV {
-        return &[Ending::Killed];
+        return vec![Ending::Killed];
+    }
+
+    let mut endings = vec![Ending::Killed, Ending::Stopped];
+    if matches!(entry_point.kind, Kind::Raft | Kind::Shards) {
+        endings.push(Ending::Backup);
     }
     match entry_point.name {
-        "node" | "node-on-redb" => {
-            &[Ending::Killed, Ending::Stopped, Ending::HalfAdded, Ending::Backup, Ending::Restored]
-        }
-        "shards" => &[Ending::Killed, Ending::Stopped, Ending::Backup, Ending::Restored],
-        _ if entry_point.kind == Kind::Raft => &[Ending::Killed, Ending::Stopped, Ending::Backup],
-        _ => &[Ending::Killed, Ending::Stopped],
+        "node" | "node-on-redb" => endings.extend([Ending::HalfAdded, Ending::Restored]),
+        "shards" => endings.push(Ending::Restored),
+        _ => {}
     }
+    if entry_point.since < release && entry_point.kind != Kind::Database {
+        endings.push(Ending::Upgraded);
+    }
+    endings
 }
 
 const HOSTS: [Hosts; 5] = [
