@@ -56,7 +56,8 @@ pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), St
 /// those of 0.1.0 that users keep in their own storage.
 fn read_vectors(builder: &Builder<'_>) -> Result<String, String> {
     let mut cargo = shell::cargo(builder.root);
-    cargo.args(["test", "--quiet", "--workspace", "--tests", "--"]).args(MODULES_WITH_VECTORS);
+    cargo.args(["test", "--quiet", "--workspace", "--tests", "--no-fail-fast", "--"]);
+    cargo.args(MODULES_WITH_VECTORS);
     let output = cargo.output().map_err(|error| error.to_string())?;
 
     let printed = String::from_utf8_lossy(&output.stdout);
