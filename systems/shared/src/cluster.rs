@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use quorate_harness::{Process, Signal};
+use quorate_harness::{Process, Signal, open_files};
 use tempfile::TempDir;
 
 use crate::{Failure, Ports, say};
@@ -40,6 +40,9 @@ impl Cluster {
         count: u64,
         arguments: &[&str],
     ) -> Result<Self, Failure> {
+        // The tests of one program run several clusters at once, each with ports and clients.
+        open_files::raise_limit();
+
         let root = TempDir::with_prefix("quorate-cluster")?;
         let mut cluster =
             Self { program: program.as_ref().to_owned(), nodes: BTreeMap::new(), root };
