@@ -7,6 +7,8 @@ use std::process::Command;
 
 use toml::Table;
 
+use crate::shell;
+
 pub(super) fn read(path: &Path) -> Result<String, String> {
     fs::read_to_string(path).map_err(|error| describe(path, &error))
 }
@@ -74,6 +76,21 @@ pub(super) fn succeed(command: &mut Command) -> Result<(), String> {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("{program} has failed: {status}")),
         Err(error) => Err(format!("{program} cannot be started: {error}")),
+    }
+}
+
+/// Runs `cargo test`, and returns the number of its tests. The error has its output.
+pub(super) fn pass_tests(cargo: &mut Command) -> Result<u64, String> {
+    let output = cargo.output().map_err(|error| error.to_string())?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    if !output.status.success() {
+        return Err(format!("{printed}{}", String::from_utf8_lossy(&output.stderr)));
+    }
+
+    // A name that matches no test is no error for cargo.
+    match shell::tests_run(&printed) {
+        0 => Err(format!("no test matches {:?}", cargo.get_args())),
+        count => Ok(count),
     }
 }
 

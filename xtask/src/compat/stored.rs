@@ -18,7 +18,7 @@ use super::cases::Report;
 use super::cluster::Cluster;
 use super::contents::{self, Contents, Match};
 use super::entry_point::{KV, Kind};
-use super::files::{self, succeed};
+use super::files::{self, pass_tests, succeed};
 use super::program::Program;
 use super::release::Release;
 use crate::shell;
@@ -58,13 +58,8 @@ fn read_vectors(builder: &Builder<'_>) -> Result<String, String> {
     let mut cargo = shell::cargo(builder.root);
     cargo.args(["test", "--quiet", "--workspace", "--tests", "--no-fail-fast", "--"]);
     cargo.args(MODULES_WITH_VECTORS);
-    let output = cargo.output().map_err(|error| error.to_string())?;
-
-    let printed = String::from_utf8_lossy(&output.stdout);
-    if !output.status.success() {
-        return Err(format!("{printed}{}", String::from_utf8_lossy(&output.stderr)));
-    }
-    Ok(format!("{} tests pass", shell::tests_run(&printed)))
+    let count = pass_tests(&mut cargo)?;
+    Ok(format!("{count} tests pass"))
 }
 
 fn read_answers(builder: &Builder<'_>, recording: &Recording) -> Result<Answers, String> {

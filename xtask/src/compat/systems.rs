@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::build::{Builder, executables};
 use super::cases::Report;
-use super::files::succeed;
+use super::files::{pass_tests, succeed};
 use super::release::Release;
 use crate::shell;
 
@@ -55,16 +55,7 @@ fn test(
     cargo.args(["test", "--quiet", "--workspace", "--test", "main", "--target-dir"]);
     cargo.arg(builder.target).args(["--", "--include-ignored", "--exact"]);
     cargo.arg(format!("releases::{system}_{test}"));
-    let output = cargo.output().map_err(|error| error.to_string())?;
-
-    let printed = String::from_utf8_lossy(&output.stdout);
-    if !output.status.success() {
-        return Err(format!("{printed}{}", String::from_utf8_lossy(&output.stderr)));
-    }
-    // A name that matches no test is no error for cargo.
-    if shell::tests_run(&printed) != 1 {
-        return Err(format!("it lacks the test {test}"));
-    }
+    pass_tests(&mut cargo)?;
     Ok(test.replace('_', " "))
 }
 
