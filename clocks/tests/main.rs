@@ -11,7 +11,7 @@ mod scripts;
 #[cfg(feature = "serde")]
 mod serde;
 #[cfg(feature = "serde")]
-#[path = "../../core/tests/serde_laws.rs"]
+#[path = "../../crates/core/tests/serde_laws.rs"]
 mod serde_laws;
 #[cfg(feature = "serde")]
 mod serde_properties;

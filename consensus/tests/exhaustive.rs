@@ -9,7 +9,7 @@ use quorate_consensus::raft::{
 use quorate_consensus::{LogId, Membership, Term};
 use quorate_core::{FetchId, Instant, NodeId, Protocol, WriteId};
 
-#[path = "../../sim/tests/exhaustive/adapter.rs"]
+#[path = "../../crates/sim/tests/exhaustive/adapter.rs"]
 mod adapter;
 mod paxos;
 

@@ -15,7 +15,7 @@ mod picture;
 mod properties;
 mod scripts;
 mod serde_forms;
-#[path = "../../core/tests/serde_laws.rs"]
+#[path = "../../crates/core/tests/serde_laws.rs"]
 mod serde_laws;
 mod simulation;
 mod spellings;

@@ -5,7 +5,8 @@
 //! cargo run --example resilience_sidecar
 //! ```
 //!
-//! `systems/shop` has a sidecar for HTTP, with mTLS, deadlines, breakers and a budget of retries.
+//! `examples/systems/shop` has a sidecar for HTTP, with mTLS, deadlines, breakers and a budget of
+//! retries.
 
 use std::collections::BTreeMap;
 use std::error::Error;

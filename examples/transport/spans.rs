@@ -5,7 +5,7 @@
 //! cargo run --example transport_spans
 //! ```
 //!
-//! `systems/shop` records its spans with OpenTelemetry, and exports them.
+//! `examples/systems/shop` records its spans with OpenTelemetry, and exports them.
 
 use std::error::Error;
 use std::sync::mpsc::channel;

@@ -12,6 +12,6 @@ mod scripts;
 #[cfg(feature = "serde")]
 mod serde_forms;
 #[cfg(feature = "serde")]
-#[path = "../../core/tests/serde_laws.rs"]
+#[path = "../../crates/core/tests/serde_laws.rs"]
 mod serde_laws;
 mod simulation;

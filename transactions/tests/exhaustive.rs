@@ -12,7 +12,7 @@ use quorate_core::{FetchId, Instant, NodeId, Output, OutputOf, Protocol, WriteId
 use quorate_transactions::two_phase::{Config, Delivery, Event, Message, Record};
 use quorate_transactions::{Decision, TwoPhaseCommit, Vote};
 
-#[path = "../../sim/tests/exhaustive/adapter.rs"]
+#[path = "../../crates/sim/tests/exhaustive/adapter.rs"]
 mod adapter;
 
 use adapter::{Limits, Scope, explore};

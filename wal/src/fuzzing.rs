@@ -1,4 +1,4 @@
-//! Access to private codecs for the programs in `fuzz/`. Each function checks any bytes.
+//! Access to private codecs for the programs in `xtask/fuzz`. Each function checks any bytes.
 //!
 //! ```text
 //! as they are   must be decoded or refused; decoded values must have exactly these bytes

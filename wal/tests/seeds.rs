@@ -1,4 +1,4 @@
-//! The seeds for fuzzing: the released bytes, with one file for each, in `fuzz/seeds/<target>`.
+//! The seeds for fuzzing: the released bytes, one file for each, in `xtask/fuzz/seeds/<target>`.
 //!
 //! `UPDATE_GOLDENFILES=1 cargo test -p quorate-wal --test seeds` writes the files.
 
@@ -94,7 +94,7 @@ fn damage(flags: u8, at: u16, bytes: &[u8]) -> Vec<u8> {
 
 #[test]
 fn seeds_are_the_released_bytes() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/seeds");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../xtask/fuzz/seeds");
     if !folder.is_dir() {
         println!("{} is not here: this crate is a package of its own", folder.display());
         return;

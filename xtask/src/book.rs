@@ -98,5 +98,5 @@ fn find_chromium() -> Result<PathBuf, String> {
         .ok_or_else(|| "`chromium` is missing: install it, and add it to the PATH".to_owned())
 }
 
-/// The version that `systems/clients` also uses.
+/// The version that `examples/systems/clients` also uses.
 const PLAYWRIGHT: &str = "playwright-core@1.66.1";

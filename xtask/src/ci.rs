@@ -67,7 +67,7 @@ fn run_group(root: &Path, group: &[Step], logs: &Path, head_start: Duration) -> 
 fn before_a_merge() -> Vec<Step> {
     vec![
         Step::new("fmt --all --check"),
-        Step::new("fmt --manifest-path systems/Cargo.toml --all --check"),
+        Step::new("fmt --manifest-path examples/systems/Cargo.toml --all --check"),
         Step::new("test --workspace --no-run"),
         Step::new("test --workspace"),
         Step::new("clippy --workspace --all-targets --all-features -- -D warnings").in_background(),
@@ -87,7 +87,7 @@ fn before_a_release(metadata: &Metadata) -> Vec<Step> {
         Step::new("doc --workspace --no-deps --all-features")
             .with("RUSTDOCFLAGS", "-D warnings")
             .in_background(),
-        Step::new("check --manifest-path fuzz/Cargo.toml")
+        Step::new("check --manifest-path xtask/fuzz/Cargo.toml")
             .with("RUSTFLAGS", "--cfg fuzzing")
             .in_background(),
         Step::new("xtask platforms").in_background(),
@@ -227,7 +227,8 @@ fn oldest_compiler(metadata: &Metadata) -> Step {
 const HEAD_START: Duration = Duration::from_secs(10);
 
 /// Selects the workspace of the systems. It shares built dependencies with this one.
-const SYSTEMS: &str = "--manifest-path systems/Cargo.toml --workspace --locked --target-dir target";
+const SYSTEMS: &str =
+    "--manifest-path examples/systems/Cargo.toml --workspace --locked --target-dir target";
 
 /// The packages with a loom model.
 const MODELS: [&str; 4] =
@@ -235,31 +236,31 @@ const MODELS: [&str; 4] =
 
 /// The benchmarks, each with the directory of the crate that it measures.
 const BENCHES: [(&str, &str); 26] = [
-    ("check", "check"),
+    ("check", "crates/check"),
     ("clocks", "clocks"),
-    ("codec", "codec"),
+    ("codec", "crates/codec"),
     ("consensus", "consensus"),
-    ("coordination", "coordination"),
-    ("core", "core"),
+    ("coordination", "crates/coordination"),
+    ("core", "crates/core"),
     ("crdt", "crdt"),
-    ("host", "host"),
-    ("large_state", "redb"),
-    ("ranges", "shards"),
-    ("operations", "shards"),
+    ("host", "crates/host"),
+    ("large_state", "crates/redb"),
+    ("ranges", "crates/shards"),
+    ("operations", "crates/shards"),
     ("membership", "membership"),
-    ("million_keys", "coordination"),
-    ("node", "quorate"),
-    ("object_store", "object-store"),
+    ("million_keys", "crates/coordination"),
+    ("node", "crates/quorate"),
+    ("object_store", "crates/object-store"),
     ("partitioning", "partitioning"),
-    ("pool", "pool"),
-    ("postgres", "postgres"),
-    ("raft_store", "raft-store"),
-    ("replication", "replication"),
+    ("pool", "crates/pool"),
+    ("postgres", "crates/postgres"),
+    ("raft_store", "crates/raft-store"),
+    ("replication", "crates/replication"),
     ("resilience", "resilience"),
-    ("sim", "sim"),
-    ("testing", "testing"),
+    ("sim", "crates/sim"),
+    ("testing", "crates/testing"),
     ("transactions", "transactions"),
-    ("transport", "transport"),
+    ("transport", "crates/transport"),
     ("wal", "wal"),
 ];
 

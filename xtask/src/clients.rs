@@ -1,4 +1,4 @@
-//! Builds and runs the program of `systems/clients`, which tests the systems with outside clients.
+//! Builds and runs `examples/systems/clients`, which tests the systems with outside clients.
 
 use std::env::consts::EXE_SUFFIX;
 use std::path::Path;
@@ -43,7 +43,7 @@ pub(crate) fn install(
 fn build(root: &Path) -> Result<Command, String> {
     let target = Metadata::read(root)?.target_directory;
     let mut cargo = shell::cargo(root);
-    cargo.args(["build", "--quiet", "--manifest-path", "systems/clients/Cargo.toml"]);
+    cargo.args(["build", "--quiet", "--manifest-path", "examples/systems/clients/Cargo.toml"]);
     if !cargo.arg("--target-dir").arg(&target).status().is_ok_and(|status| status.success()) {
         return Err("clients cannot be built".into());
     }

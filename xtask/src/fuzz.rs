@@ -4,9 +4,9 @@
 //! `unsafe`. The counters at each branch, which lead a fuzzer to new paths, work with any compiler.
 //!
 //! ```text
-//! fuzz/seeds/<target>/      the first inputs, part of the repository
-//! fuzz/corpus/<target>/     inputs that were found later, on this machine
-//! fuzz/artifacts/<target>/  inputs that caused a failure, and the output
+//! xtask/fuzz/seeds/<target>/      the first inputs, part of the repository
+//! xtask/fuzz/corpus/<target>/     inputs that were found later, on this machine
+//! xtask/fuzz/artifacts/<target>/  inputs that caused a failure, and the output
 //! ```
 
 use std::collections::VecDeque;
@@ -41,7 +41,7 @@ pub struct Hunt<'a> {
 pub fn run(root: &Path, hunt: Hunt<'_>) -> Result<(), String> {
     let tree = Tree::read(root).map_err(|error| format!("the sources are unreadable: {error}"))?;
     let targets = chosen(&tree, hunt.target)?;
-    let folder = root.join("fuzz");
+    let folder = root.join("xtask/fuzz");
     let host = host()?;
     build(root, &host, &targets)?;
     let output = Metadata::read(&folder)?.target_directory;
@@ -98,7 +98,14 @@ fn host() -> Result<String, String> {
 
 fn build(root: &Path, host: &str, targets: &[String]) -> Result<(), String> {
     let mut command = shell::cargo(root);
-    command.args(["build", "--release", "--manifest-path", "fuzz/Cargo.toml", "--target", host]);
+    command.args([
+        "build",
+        "--release",
+        "--manifest-path",
+        "xtask/fuzz/Cargo.toml",
+        "--target",
+        host,
+    ]);
     command.args(targets.iter().flat_map(|target| ["--bin", target]));
     command.env("RUSTFLAGS", FLAGS.join(" "));
     let is_good = command.status().is_ok_and(|status| status.success());
@@ -160,7 +167,7 @@ fn artifact(output: &str) -> Option<&str> {
 }
 
 /// The folder of the targets.
-const TARGETS: &str = "fuzz/fuzz_targets";
+const TARGETS: &str = "xtask/fuzz/fuzz_targets";
 
 /// Counts each branch and reports the operands of comparisons. `cargo fuzz` uses the same flags,
 /// and sanitizers.

@@ -96,10 +96,10 @@ enum Command {
     },
     /// Checks the current crates with the programs, directories and running clusters of releases.
     Compat(compat::Choice),
-    /// Runs outside clients against the servers of `systems/`, and against the original servers.
+    /// Runs outside clients against the systems, and against the original servers.
     #[command(disable_help_flag = true)]
     Clients {
-        /// The program in `systems/clients` reads them, and explains them with `--help`.
+        /// The program in `examples/systems/clients` reads them, and explains them with `--help`.
         #[arg(allow_hyphen_values = true)]
         arguments: Vec<String>,
     },

@@ -100,7 +100,7 @@ fn is_chosen(mutant: &Mutant, choice: Choice<'_>) -> bool {
         "shards" => vec!["shards", "raft-store"],
         _ => vec![name],
     });
-    dirs.is_none_or(|dirs| dirs.contains(&mutant.dir.as_str()))
+    dirs.is_none_or(|dirs| dirs.contains(&mutant.dir.trim_start_matches("crates/")))
         && choice.name.is_none_or(|name| mutant.name.contains(name))
 }
 

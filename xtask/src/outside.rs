@@ -106,8 +106,8 @@ impl Outside {
             self.within(family.directory).run_family(root, family)?;
         }
 
-        self.within("disk").run_readme(&root.join("redb"))?;
-        self.within("rooms").run_readme(&root.join("shards"))?;
+        self.within("disk").run_readme(&root.join("crates/redb"))?;
+        self.within("rooms").run_readme(&root.join("crates/shards"))?;
         self.within("orders").run_replication(root)?;
         self.within("carts").run_host(root)?;
         self.within("flights").run_saga(root)?;
@@ -173,13 +173,13 @@ impl Outside {
     }
 
     fn run_bucket(&self, root: &Path) -> Result<(), String> {
-        self.create(&root.join("object-store"))?;
+        self.create(&root.join("crates/object-store"))?;
         self.run_twice(|_| "Entry { index: 1, data: b\"order 17\" }\n".to_owned())
     }
 
     fn run_postgres(&self, root: &Path) -> Result<(), String> {
         let Some(server) = Server::start() else { return Ok(()) };
-        self.create(&root.join("postgres"))?;
+        self.create(&root.join("crates/postgres"))?;
         for run in 1..=2 {
             let mut command = self.cargo(&["run", "--quiet"]);
             let (is_good, output) =
@@ -201,7 +201,7 @@ impl Outside {
     }
 
     fn run_host(&self, root: &Path) -> Result<(), String> {
-        self.create(&root.join("host"))?;
+        self.create(&root.join("crates/host"))?;
         for run in 1..=2 {
             let status = shell::output(&mut self.cargo(&["run", "--quiet"]))?;
             if !status.contains("carts: ready") {
@@ -212,7 +212,7 @@ impl Outside {
     }
 
     fn run_replication(&self, root: &Path) -> Result<(), String> {
-        let directory = root.join("replication");
+        let directory = root.join("crates/replication");
         self.create(&directory)?;
         self.run_twice(|run| format!("entry {} at node 3: b\"payment 4\"\n", 3 * run))?;
 

@@ -1,6 +1,6 @@
 //! The storage of a hosted core in a world: a real log, whose node exchanges claims.
 
-#[path = "../../../quorate/tests/simulation/claims.rs"]
+#[path = "../../../crates/quorate/tests/simulation/claims.rs"]
 mod claims;
 
 use quorate_core::{Protocol, Wire};

@@ -1,7 +1,7 @@
 //! The scenes of the chapter "Using a store that you run already". Each runs the same cores on a
 //! store without conditional writes, and on one with them.
 
-#[path = "../../../object-store/tests/model.rs"]
+#[path = "../../../crates/object-store/tests/model.rs"]
 mod model;
 
 use std::time::Duration;

@@ -72,7 +72,7 @@ fn no_call_fails_while_a_member_is_killed_and_restarted() {
 fn the_readme_has_this_program_and_it_is_short() {
     let source = include_str!("../main.rs");
     let program = &source[source.find("use std").unwrap()..];
-    assert!(include_str!("../../../pool/README.md").contains(program));
+    assert!(include_str!("../../../crates/pool/README.md").contains(program));
     assert!(program.lines().count() <= 80);
 }
 

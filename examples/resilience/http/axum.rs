@@ -1,7 +1,7 @@
 //! A server of axum that limits the requests of each IP address, and answers 429 above the limit.
 //!
 //! ```text
-//! cargo run --manifest-path systems/Cargo.toml --example resilience_axum
+//! cargo run --manifest-path examples/systems/Cargo.toml --example resilience_axum
 //! ```
 
 #![expect(clippy::print_stdout, reason = "an example prints its steps")]

@@ -2,7 +2,7 @@
 //! one opens the breaker.
 //!
 //! ```text
-//! cargo run --manifest-path systems/Cargo.toml --example resilience_hyper
+//! cargo run --manifest-path examples/systems/Cargo.toml --example resilience_hyper
 //! ```
 
 #![expect(clippy::print_stdout, reason = "an example prints its steps")]

@@ -2,7 +2,7 @@
 //! and repeats a rejected call after the delay that the server names.
 //!
 //! ```text
-//! cargo run --manifest-path systems/Cargo.toml --example resilience_tonic
+//! cargo run --manifest-path examples/systems/Cargo.toml --example resilience_tonic
 //! ```
 
 #![expect(clippy::print_stdout, reason = "an example prints its steps")]

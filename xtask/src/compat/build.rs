@@ -85,8 +85,8 @@ impl Builder<'_> {
         cargo
     }
 
-    /// Adds `metadata` to the version in a `manifest` of `workspace`, and gives it today's
-    /// profiles. With other profiles, cargo would build the dependencies again.
+    /// Adds `metadata` to the version of `workspace`, and gives it the profiles of today's
+    /// `manifest`. With other profiles, cargo would build the dependencies again.
     pub(super) fn share_dependencies(
         &self,
         workspace: &Path,
@@ -94,7 +94,7 @@ impl Builder<'_> {
         metadata: &str,
     ) -> Result<(), String> {
         let mut today = files::read_toml(&self.root.join(manifest))?;
-        files::edit_toml(&workspace.join(manifest), |released| {
+        files::edit_toml(&workspace.join("Cargo.toml"), |released| {
             released.extend(today.remove_entry("profile"));
             let version = &mut released["workspace"]["package"]["version"];
             *version = format!("{}+{metadata}", version.as_str().unwrap_or_default()).into();

@@ -47,7 +47,7 @@ fn test(
     test: &str,
     released: Option<(Release, &Path)>,
 ) -> Result<String, String> {
-    let mut cargo = shell::cargo(&builder.root.join("systems"));
+    let mut cargo = shell::cargo(&builder.root.join("examples/systems"));
     if let Some((release, programs)) = released {
         cargo.env("RELEASE", release.commit()).env("RELEASED_PROGRAMS", programs);
     }
@@ -62,8 +62,8 @@ fn test(
 /// Returns the directory with the programs of `release`.
 fn build(builder: &Builder<'_>, release: Release) -> Result<PathBuf, String> {
     let exported = builder.export(release, "systems")?;
-    builder.share_dependencies(&exported, "systems/Cargo.toml", release.commit())?;
     let workspace = exported.join("systems");
+    builder.share_dependencies(&workspace, "examples/systems/Cargo.toml", release.commit())?;
 
     let mut cargo = builder.cargo(&workspace);
     // With `--examples`, the dependencies have the same features as in the tests.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
+use crate::tidy::links;
 use crate::tree::Tree;
 
 /// A deliberate mistake.
@@ -51,10 +52,7 @@ struct List {
 impl Mutant {
     /// Returns the path of `file` from the root. It begins with `../` if it is in another crate.
     pub(super) fn path_of(&self, file: &str) -> String {
-        match file.strip_prefix("../") {
-            Some(from_root) => from_root.to_owned(),
-            None => format!("{}/{file}", self.dir),
-        }
+        links::resolve(&format!("{}/", self.dir), file)
     }
 
     pub(super) fn edits(&self) -> impl Iterator<Item = Edit> {

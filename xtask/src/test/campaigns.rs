@@ -22,7 +22,8 @@ pub(super) fn has_further_seeds(tree: &Tree, dir: &str) -> bool {
 /// Returns the campaigns that `cargo xtask test` would not find, so that they would never run.
 pub(crate) fn findings(tree: &Tree) -> Vec<String> {
     // The systems are a workspace of their own, whose tests `cargo xtask test` does not build.
-    let is_searched = |path: &str| !path.starts_with("systems/") && path.contains("/tests/");
+    let is_searched =
+        |path: &str| !path.starts_with("examples/systems/") && path.contains("/tests/");
     let mut findings = Vec::new();
     for (path, text) in tree.files() {
         // The files of `xtask` implement the campaigns, and so they name them.
@@ -68,7 +69,7 @@ mod tests {
         let count = |path, text| findings(&Tree::of(&[(path, text)])).len();
         assert_eq!(count("a/tests/x.rs", LONG), 0);
         assert_eq!(count("a/src/x.rs", LONG), 1);
-        assert_eq!(count("systems/a/tests/x.rs", LONG), 1);
+        assert_eq!(count("examples/systems/a/tests/x.rs", LONG), 1);
         assert_eq!(count("a/tests/simulation/x.rs", SEEDS_CALL), 0);
         assert_eq!(count("a/tests/x.rs", SEEDS_CALL), 1);
 

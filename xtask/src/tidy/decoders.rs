@@ -11,18 +11,21 @@ pub(super) fn check(tree: &Tree) -> Vec<String> {
             let at = index + 1;
             match TARGETS.iter().find(|(file, _)| *file == path) {
                 None => findings.push(format!("{path}:{at}: name its fuzz target in {HERE}")),
-                Some((_, target)) if !tree.has(&format!("fuzz/fuzz_targets/{target}.rs")) => {
-                    findings.push(format!("{path}:{at}: add `fuzz/fuzz_targets/{target}.rs`"));
+                Some((_, target)) if !tree.has(&format!("xtask/fuzz/fuzz_targets/{target}.rs")) => {
+                    findings
+                        .push(format!("{path}:{at}: add `xtask/fuzz/fuzz_targets/{target}.rs`"));
                 }
                 Some(_) => {}
             }
         }
     }
-    let manifest = tree.text("fuzz/Cargo.toml").unwrap_or_default();
-    for (path, _) in tree.below("fuzz/fuzz_targets") {
-        let name = path.trim_start_matches("fuzz/");
+    let manifest = tree.text("xtask/fuzz/Cargo.toml").unwrap_or_default();
+    for (path, _) in tree.below("xtask/fuzz/fuzz_targets") {
+        let name = path.trim_start_matches("xtask/fuzz/");
         if !manifest.contains(&format!("path = \"{name}\"")) {
-            findings.push(format!("{path}:1: name it in `fuzz/Cargo.toml`, or it is never built"));
+            findings.push(format!(
+                "{path}:1: name it in `xtask/fuzz/Cargo.toml`, or it is never built"
+            ));
         }
     }
     findings
@@ -57,9 +60,9 @@ const TARGETS: &[(&str, &str)] = &[
     ("consensus/src/paxos/message.rs", "paxos_register"),
     ("consensus/src/raft/message/wire.rs", "raft_message"),
     ("consensus/src/raft/record.rs", "raft_record"),
-    ("coordination/src/work_queue/store.rs", "coordination_queue"),
-    ("core/src/wire.rs", "core_forms"),
-    ("core/src/witness.rs", "core_forms"),
+    ("crates/coordination/src/work_queue/store.rs", "coordination_queue"),
+    ("crates/core/src/wire.rs", "core_forms"),
+    ("crates/core/src/witness.rs", "core_forms"),
     ("crdt/src/bounded_counter.rs", "crdt_forms"),
     ("crdt/src/causal_log.rs", "crdt_forms"),
     ("crdt/src/count.rs", "crdt_forms"),
@@ -72,61 +75,61 @@ const TARGETS: &[(&str, &str)] = &[
     ("crdt/src/replicator/record.rs", "crdt_forms"),
     ("crdt/src/rw_set.rs", "crdt_forms"),
     ("crdt/src/stamped.rs", "crdt_forms"),
-    ("host/src/trials/frame.rs", "crdt_named"),
+    ("crates/host/src/trials/frame.rs", "crdt_named"),
     ("membership/src/cluster/datagram.rs", "membership_datagrams"),
     ("membership/src/gossip/packet.rs", "membership_messages"),
     ("membership/src/message.rs", "membership_messages"),
     ("membership/src/swim/packet.rs", "membership_messages"),
-    ("host/src/host/admin/message.rs", "host_forms"),
-    ("host/src/host/admin/request.rs", "host_forms"),
-    ("host/src/host/backup/format.rs", "host_forms"),
-    ("object-store/src/election/lease.rs", "object_store_forms"),
-    ("object-store/src/log/objects.rs", "object_store_forms"),
-    ("object-store/src/log/records.rs", "object_store_forms"),
+    ("crates/host/src/host/admin/message.rs", "host_forms"),
+    ("crates/host/src/host/admin/request.rs", "host_forms"),
+    ("crates/host/src/host/backup/format.rs", "host_forms"),
+    ("crates/object-store/src/election/lease.rs", "object_store_forms"),
+    ("crates/object-store/src/log/objects.rs", "object_store_forms"),
+    ("crates/object-store/src/log/records.rs", "object_store_forms"),
     ("partitioning/src/host/record.rs", "partitioning_moves"),
     ("partitioning/src/mover/message.rs", "partitioning_moves"),
-    ("quorate/src/protocol/batch.rs", "node_forms"),
-    ("quorate/src/protocol/calls.rs", "node_forms"),
-    ("quorate/src/protocol/calls/refusal.rs", "node_forms"),
-    ("quorate/src/protocol/calls/reply.rs", "node_forms"),
-    ("quorate/src/protocol/directory_numbers.rs", "node_forms"),
-    ("quorate/src/state/disk/layout.rs", "node_forms"),
-    ("quorate/src/protocol/entry.rs", "node_forms"),
-    ("quorate/src/protocol/header.rs", "node_forms"),
-    ("quorate/src/protocol/identity.rs", "node_forms"),
-    ("quorate/src/protocol/relay/copies/message.rs", "node_forms"),
-    ("quorate/src/protocol/relay/message.rs", "node_forms"),
-    ("quorate/src/state/replicated.rs", "node_forms"),
-    ("quorate/src/protocol/requests.rs", "node_forms"),
-    ("raft-store/src/positions.rs", "raft_store"),
-    ("raft-store/src/group_store/stored.rs", "shards_log"),
-    ("replication/src/hosted/packet.rs", "replication_primary"),
-    ("replication/src/hosted/roster.rs", "replication_primary"),
-    ("replication/src/hosted/store/addresses.rs", "replication_leaderless"),
-    ("replication/src/primary/horizon.rs", "replication_primary"),
-    ("replication/src/leaderless/body/wire.rs", "replication_leaderless"),
-    ("replication/src/leaderless/found.rs", "replication_leaderless"),
-    ("replication/src/leaderless/identity.rs", "replication_leaderless"),
-    ("replication/src/leaderless/item.rs", "replication_leaderless"),
-    ("replication/src/leaderless/layout/wire.rs", "replication_leaderless"),
-    ("replication/src/leaderless/message.rs", "replication_leaderless"),
-    ("replication/src/leaderless/range.rs", "replication_leaderless"),
-    ("replication/src/leaderless/record.rs", "replication_leaderless"),
-    ("replication/src/leaderless/register.rs", "replication_leaderless"),
-    ("replication/src/primary/log_store/header.rs", "replication_primary"),
-    ("replication/src/primary/message/wire.rs", "replication_primary"),
-    ("replication/src/primary/position.rs", "replication_primary"),
-    ("replication/src/primary/roles.rs", "replication_primary"),
+    ("crates/quorate/src/protocol/batch.rs", "node_forms"),
+    ("crates/quorate/src/protocol/calls.rs", "node_forms"),
+    ("crates/quorate/src/protocol/calls/refusal.rs", "node_forms"),
+    ("crates/quorate/src/protocol/calls/reply.rs", "node_forms"),
+    ("crates/quorate/src/protocol/directory_numbers.rs", "node_forms"),
+    ("crates/quorate/src/state/disk/layout.rs", "node_forms"),
+    ("crates/quorate/src/protocol/entry.rs", "node_forms"),
+    ("crates/quorate/src/protocol/header.rs", "node_forms"),
+    ("crates/quorate/src/protocol/identity.rs", "node_forms"),
+    ("crates/quorate/src/protocol/relay/copies/message.rs", "node_forms"),
+    ("crates/quorate/src/protocol/relay/message.rs", "node_forms"),
+    ("crates/quorate/src/state/replicated.rs", "node_forms"),
+    ("crates/quorate/src/protocol/requests.rs", "node_forms"),
+    ("crates/raft-store/src/positions.rs", "raft_store"),
+    ("crates/raft-store/src/group_store/stored.rs", "shards_log"),
+    ("crates/replication/src/hosted/packet.rs", "replication_primary"),
+    ("crates/replication/src/hosted/roster.rs", "replication_primary"),
+    ("crates/replication/src/hosted/store/addresses.rs", "replication_leaderless"),
+    ("crates/replication/src/primary/horizon.rs", "replication_primary"),
+    ("crates/replication/src/leaderless/body/wire.rs", "replication_leaderless"),
+    ("crates/replication/src/leaderless/found.rs", "replication_leaderless"),
+    ("crates/replication/src/leaderless/identity.rs", "replication_leaderless"),
+    ("crates/replication/src/leaderless/item.rs", "replication_leaderless"),
+    ("crates/replication/src/leaderless/layout/wire.rs", "replication_leaderless"),
+    ("crates/replication/src/leaderless/message.rs", "replication_leaderless"),
+    ("crates/replication/src/leaderless/range.rs", "replication_leaderless"),
+    ("crates/replication/src/leaderless/record.rs", "replication_leaderless"),
+    ("crates/replication/src/leaderless/register.rs", "replication_leaderless"),
+    ("crates/replication/src/primary/log_store/header.rs", "replication_primary"),
+    ("crates/replication/src/primary/message/wire.rs", "replication_primary"),
+    ("crates/replication/src/primary/position.rs", "replication_primary"),
+    ("crates/replication/src/primary/roles.rs", "replication_primary"),
     ("consensus/src/groups/message.rs", "shards_forms"),
-    ("quorate/src/internal/table.rs", "shards_forms"),
-    ("shards/src/message.rs", "shards_forms"),
+    ("crates/quorate/src/internal/table.rs", "shards_forms"),
+    ("crates/shards/src/message.rs", "shards_forms"),
     ("partitioning/src/mover/record.rs", "partitioning_moves"),
     ("partitioning/src/ring/wire.rs", "partitioning_forms"),
     // This module reads text files, which may come from other tools.
-    ("check/src/history/transactions.rs", "sim_transactions"),
-    ("sim/src/maelstrom/message.rs", "sim_maelstrom"),
-    ("sim/src/plan/json.rs", "sim_plan"),
-    ("sim/src/recording/read.rs", "sim_recording"),
+    ("crates/check/src/history/transactions.rs", "sim_transactions"),
+    ("crates/sim/src/maelstrom/message.rs", "sim_maelstrom"),
+    ("crates/sim/src/plan/json.rs", "sim_plan"),
+    ("crates/sim/src/recording/read.rs", "sim_recording"),
     ("transactions/src/hosted/record.rs", "transactions_ledger"),
     ("transactions/src/percolator/message.rs", "transactions_percolator"),
     ("transactions/src/percolator/row.rs", "transactions_percolator"),
@@ -144,11 +147,11 @@ const TARGETS: &[(&str, &str)] = &[
     ("transactions/src/transaction.rs", "transactions_forms"),
     ("transactions/src/two_phase/wire.rs", "transactions_commits"),
     ("transactions/src/xa/protocol/record.rs", "transactions_xa"),
-    ("transport/src/frame/decoder.rs", "transport_frame"),
-    ("transport/src/frame/hello.rs", "transport_hello"),
-    ("transport/src/streams/packet.rs", "transport_streams"),
-    ("transport/src/tcp/claims/message.rs", "transport_hello"),
-    ("transport/src/trace.rs", "transport_trace"),
+    ("crates/transport/src/frame/decoder.rs", "transport_frame"),
+    ("crates/transport/src/frame/hello.rs", "transport_hello"),
+    ("crates/transport/src/streams/packet.rs", "transport_streams"),
+    ("crates/transport/src/tcp/claims/message.rs", "transport_hello"),
+    ("crates/transport/src/trace.rs", "transport_trace"),
     ("wal/src/data_dir/history_file.rs", "wal_history"),
     ("wal/src/disk/journal/record.rs", "wal_journal"),
     ("wal/src/format/frame.rs", "wal_frame"),
@@ -168,7 +171,11 @@ mod tests {
 
     #[test]
     fn a_decoder_without_a_target_is_found() {
-        expect(check, &[PACKAGE, (RECORD, WIRE)], &["record.rs:3: add `fuzz/fuzz_targets/raft_"]);
+        expect(
+            check,
+            &[PACKAGE, (RECORD, WIRE)],
+            &["record.rs:3: add `xtask/fuzz/fuzz_targets/raft_"],
+        );
         expect(check, &[PACKAGE, ("consensus/src/new.rs", WIRE)], &["new.rs:3: name its fuzz"]);
         let own = "//! O.\nimpl O {\n    pub fn decode(bytes: &[u8]) {}\n}\n";
         expect(check, &[PACKAGE, ("consensus/src/o.rs", own)], &["o.rs:3: name its fuzz target"]);
@@ -179,9 +186,9 @@ mod tests {
 
     #[test]
     fn a_target_that_is_not_built_is_found() {
-        let target = ("fuzz/fuzz_targets/raft_record.rs", "");
-        let named = ("fuzz/Cargo.toml", "[[bin]]\npath = \"fuzz_targets/raft_record.rs\"\n");
+        let target = ("xtask/fuzz/fuzz_targets/raft_record.rs", "");
+        let named = ("xtask/fuzz/Cargo.toml", "[[bin]]\npath = \"fuzz_targets/raft_record.rs\"\n");
         expect(check, &[PACKAGE, (RECORD, WIRE), target, named], &[]);
-        expect(check, &[PACKAGE, (RECORD, WIRE), target], &["name it in `fuzz/Cargo.toml`"]);
+        expect(check, &[PACKAGE, (RECORD, WIRE), target], &["name it in `xtask/fuzz/Cargo.toml`"]);
     }
 }

@@ -38,7 +38,7 @@ fn targets(line: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the path from the root to `target`, which is relative to the file `from`.
-fn resolve(from: &str, target: &str) -> String {
+pub(crate) fn resolve(from: &str, target: &str) -> String {
     if target.is_empty() {
         return from.to_owned();
     }

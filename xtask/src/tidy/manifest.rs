@@ -104,7 +104,8 @@ fn check_examples(tree: &Tree, package: Package<'_>, findings: &mut Vec<String>)
             .lines()
             .any(|line| line.starts_with("fn main(") || line.starts_with("async fn main("));
         let name = &file[dir.len() + 1..];
-        let is_quiet = is_of_another || !is_program || name.starts_with("src/bin/");
+        let is_found_by_cargo = name == "build.rs" || name.starts_with("src/bin/");
+        let is_quiet = is_of_another || !is_program || is_found_by_cargo;
         if !is_quiet && !manifest.contains(&format!("path = \"{name}\"")) {
             findings.push(format!("{path}:1: no `[[example]]` has the path `{name}`"));
         }
@@ -256,7 +257,7 @@ mod tests {
         let tool = "[package]\nname = \"xtask\"\npublish = false\n[[bin]]\nname = \"xtask\"\n";
         expect(check, &[("xtask/Cargo.toml", tool)], &["`[[bin]] bench = false`"]);
         let own = format!("{tool}[workspace]\n");
-        expect(check, &[("fuzz/Cargo.toml", &own)], &[]);
+        expect(check, &[("xtask/fuzz/Cargo.toml", &own)], &[]);
     }
 
     #[test]

@@ -65,8 +65,11 @@ fn variant(line: &str) -> Option<&str> {
 }
 
 /// Protocols that users do not see. The scripts of their crates have what callers ask and get.
-const HIDDEN: &[&str] =
-    &["quorate/src/protocol/relay.rs", "shards/src/relay.rs", "shards/src/simulated.rs"];
+const HIDDEN: &[&str] = &[
+    "crates/quorate/src/protocol/relay.rs",
+    "crates/shards/src/relay.rs",
+    "crates/shards/src/simulated.rs",
+];
 
 /// The associated types of `Protocol`, and the words for their outputs in scripts.
 const DUTIES: &[(&str, &str)] = &[

@@ -43,7 +43,7 @@ pub fn system_with_profile(name: &str, variable: &str, profile: &str) -> io::Res
     }
     let target = root().join("target");
     let mut cargo = Command::new("cargo");
-    cargo.args(["build", "--profile", profile, "--manifest-path", "systems/Cargo.toml"]);
+    cargo.args(["build", "--profile", profile, "--manifest-path", "examples/systems/Cargo.toml"]);
     cargo.args(["--bin", name, "--target-dir"]).arg(&target);
     succeed(cargo.current_dir(root()))?;
     Ok(target.join(profile).join(name))

@@ -73,7 +73,7 @@ impl Drop for Dbos {
     }
 }
 
-/// `systems/clients` installs this version.
+/// `examples/systems/clients` installs this version.
 pub const VERSION: &str = "5.3.0";
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/postgres/dbos.cjs");

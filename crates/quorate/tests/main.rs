@@ -1,0 +1,45 @@
+//! The tests of this crate. Run one module with `cargo test -p quorate MODULE::`.
+
+mod announcements;
+mod backups;
+mod bootstrap;
+mod cluster;
+mod conformance;
+mod corruption;
+mod deterministic;
+mod directories;
+#[cfg(feature = "tracing")]
+mod events;
+mod faulty;
+mod follow;
+#[path = "../../../examples/shared/held.rs"]
+mod held;
+mod identity;
+mod load;
+mod lockstep;
+mod main_part;
+#[cfg(feature = "http")]
+mod monitoring;
+mod old_copies;
+mod operators;
+mod parts;
+mod properties;
+mod remote;
+mod requests;
+mod rivals;
+mod roles;
+mod scripts;
+mod signatures;
+mod simulation;
+mod site;
+mod slow;
+mod slow_links;
+mod snapshots;
+mod tagged;
+#[cfg(feature = "tls")]
+mod tls;
+mod unread;
+mod upgrades;
+mod values;
+mod versions;
+mod watches;
