@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::serve::ListenerExt as _;
+use quorate::consensus::Register;
 use quorate::{Config, Node, NodeId, StateMachine};
-use quorate_consensus::hosted::Register;
 use quorate_coordination::{ConsistentCore, WorkQueue};
 use quorate_crdt::hosted::Replicated;
 use quorate_host::{Bytes, Host, HostConfig};

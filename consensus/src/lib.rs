@@ -7,14 +7,11 @@
 //! [`lease_reads`]: crate::raft::Config::lease_reads
 
 // `raft` and `paxos` are the two protocols, and each lists its own modules. `groups` multiplexes
-// many Raft cores, and `hosted` runs a Paxos register on real I/O. `membership` says which nodes
-// belong to a cluster, and `quorum` which sets of them can decide. `proposals` and `update_queue`
-// are building blocks for drivers.
+// many Raft cores. `membership` says which nodes belong to a cluster, and `quorum` which sets of
+// them can decide. `proposals` and `update_queue` are building blocks for drivers.
 
 mod entry;
 pub mod groups;
-#[cfg(feature = "hosted")]
-pub mod hosted;
 mod membership;
 pub mod paxos;
 mod proposals;

@@ -3,7 +3,6 @@
 
 mod conformance;
 mod exhaustive;
-mod hosted;
 mod kit;
 mod late_beats;
 mod paxos;

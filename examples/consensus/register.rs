@@ -13,7 +13,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use quorate_consensus::hosted::{CompareError, Config, NodeId, Register, Version};
+use quorate::NodeId;
+use quorate::consensus::{CompareError, Register, Version};
+use quorate::host::Config;
 use quorate_harness::{Ports, Process, follow_parent};
 use serde::{Deserialize, Serialize};
 

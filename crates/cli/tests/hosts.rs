@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::join_all;
+use quorate::consensus::Register;
 use quorate::{Host, HostConfig, Node, NodeId};
-use quorate_consensus::hosted::Register;
 use quorate_crdt::OrSet;
 use quorate_crdt::hosted::{Replicated, Value};
 use quorate_harness::wait_async::until;

@@ -15,6 +15,7 @@ mod outputs;
 mod protocol;
 mod random;
 mod reply;
+mod request_error;
 mod runtime;
 #[cfg(feature = "serde")]
 #[doc(hidden)]
@@ -43,6 +44,7 @@ pub use outputs::Outputs;
 pub use protocol::{FetchId, Output, OutputOf, Protocol, WriteId};
 pub use random::SplitMix64;
 pub use reply::{Reply, RequestId};
+pub use request_error::RequestError;
 pub use runtime::Runtime;
 pub use storage::{NoStorage, Storage, StorageError};
 pub use time::{ClockBound, TimeSource, Timer, Unbounded, Wall};

@@ -1,11 +1,11 @@
-//! The errors of starts, requests and stops.
+//! The errors of starts and stops.
 
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_core::{Certainty, StorageError};
+use quorate_core::StorageError;
 #[cfg(feature = "tls")]
 use quorate_transport::CertificatesError;
 use thiserror::Error;
@@ -122,46 +122,6 @@ pub enum StartError {
     Thread(#[source] io::Error),
 }
 
-/// Why a request failed. The request had no effect, unless the error is [`Unknown`](Self::Unknown).
-#[derive(Clone, Debug, Eq, Error, PartialEq)]
-#[non_exhaustive]
-pub enum RequestError {
-    /// A limit of the node is reached.
-    #[error("the node has too much unfinished work: try again later")]
-    Full,
-    /// The disk is full, or the log cannot be written for a reason given in the
-    /// [status](crate::Status::warnings). The node resumes automatically once the cause is gone.
-    #[error("the disk is full, or the log cannot be written: see the status, and try again")]
-    DiskFull,
-    /// The node has stopped. Its method `stopped` returns the reason.
-    #[error("the node has stopped: start it again")]
-    Stopped,
-    /// The request cannot succeed as it is, for example because its value is too large.
-    #[error("the request is refused: {reason}")]
-    Refused {
-        /// What is wrong with the request.
-        reason: String,
-    },
-    /// The stored value has another type, or was written by a newer version.
-    #[error("the stored value cannot be read: {reason}")]
-    Unreadable {
-        /// The field that cannot be read, and why.
-        reason: String,
-    },
-    /// The request has begun, and may still take effect.
-    #[error("the outcome is unknown: {reason}")]
-    Unknown {
-        /// The cause.
-        reason: String,
-    },
-    /// The part has an empty directory, and its host has not let it start within 10 s.
-    #[error("the part has not started: {reason}")]
-    NotReady {
-        /// The cause, and the remedy.
-        reason: String,
-    },
-}
-
 /// Why a node stopped on its own. Fix the cause, and start it again.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
@@ -177,33 +137,6 @@ pub enum StopError {
     /// `Store` keeps its files, and fetches only the missing data.
     #[error("the data directory is an old copy: start the node again, and its peers rebuild it")]
     WentBack,
-}
-
-impl RequestError {
-    /// Makes a [`Refused`](Self::Refused).
-    pub fn refused(reason: impl ToString) -> Self {
-        Self::Refused { reason: reason.to_string() }
-    }
-
-    /// Makes an [`Unreadable`](Self::Unreadable).
-    pub fn unreadable(reason: impl ToString) -> Self {
-        Self::Unreadable { reason: reason.to_string() }
-    }
-
-    /// Makes an [`Unknown`](Self::Unknown).
-    pub fn unknown(reason: impl ToString) -> Self {
-        Self::Unknown { reason: reason.to_string() }
-    }
-}
-
-impl Certainty for RequestError {
-    fn is_definite(&self) -> bool {
-        !matches!(self, Self::Unknown { .. })
-    }
-
-    fn is_permanent(&self) -> bool {
-        matches!(self, Self::Refused { .. } | Self::Unreadable { .. })
-    }
 }
 
 #[cfg(feature = "tls")]

@@ -32,7 +32,7 @@ mod trials;
 pub use caller::Caller;
 pub use config::Config;
 pub use environment::{Boot, Environment};
-pub use error::{BoxError, RequestError, StartError, StopError};
+pub use error::{BoxError, StartError, StopError};
 #[cfg(feature = "grpc")]
 pub use host::GrpcService;
 #[cfg(feature = "websocket")]
@@ -43,7 +43,7 @@ pub use host::{
     AdminError, BackupInfo, CustomPart, Host, HostBuilder, HostConfig, HostStatus, MemberChange,
     Operable, PartConfig, PartStatus, verify_backup,
 };
-pub use quorate_core::{self, Bytes, Certainty, NodeId, ParseIdError};
+pub use quorate_core::{self, Bytes, Certainty, NodeId, ParseIdError, RequestError};
 pub use quorate_transport::{self, Application};
 #[cfg(feature = "tls")]
 pub use quorate_transport::{TlsConfig, TlsStage};

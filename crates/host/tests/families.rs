@@ -14,7 +14,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use quorate_consensus::hosted::Register;
+use quorate::consensus::Register;
 use quorate_crdt::OrSet;
 use quorate_crdt::hosted::{Replicated, Value};
 use quorate_host::{Bytes, Host, HostBuilder, HostConfig, NodeId};

@@ -18,9 +18,12 @@ mod client;
 mod config;
 #[cfg(test)]
 mod conformance;
+#[cfg(feature = "consensus")]
+pub mod consensus;
 mod error;
 #[doc(hidden)]
 pub mod gauge;
+pub mod host;
 #[doc(hidden)]
 pub mod internal;
 mod node;

@@ -5,6 +5,8 @@ mod backups;
 mod bootstrap;
 mod cluster;
 mod conformance;
+#[cfg(feature = "consensus")]
+mod consensus;
 mod corruption;
 mod deterministic;
 mod directories;

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Parser;
-use quorate::{Host, NodeId};
-use quorate_consensus::hosted;
+use quorate::{Host, NodeId, consensus};
 
 use crate::adapter::Result;
 

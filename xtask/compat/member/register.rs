@@ -1,6 +1,6 @@
 //! `Register`, whose value is the whole table.
 
-use quorate_consensus::hosted::Register;
+use quorate::consensus::Register;
 
 use crate::adapter::{Adapter, Contents, Result, report};
 use crate::arguments::Arguments;

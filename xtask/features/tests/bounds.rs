@@ -1,7 +1,7 @@
 //! Errors work with `?`, and futures can be spawned. The compiler makes these checks.
 #![expect(dead_code, reason = "the functions only have to compile")]
 
-use quorate_consensus::hosted::Register;
+use quorate::consensus::Register;
 use quorate_consensus::{UpdateQueue, UpdateSender};
 use quorate_membership::Cluster;
 use quorate_transactions::hosted::{Participant, Resource};
@@ -32,10 +32,10 @@ fn errors_of_consensus() {
     is_error::<quorate_consensus::QuorumError>();
     is_error::<quorate_consensus::TooMany>();
     is_error::<quorate_consensus::SendError<String>>();
-    is_error::<quorate_consensus::hosted::CompareError>();
-    is_error::<quorate_consensus::hosted::RequestError>();
-    is_error::<quorate_consensus::hosted::StartError>();
-    is_error::<quorate_consensus::hosted::StopError>();
+    is_error::<quorate::consensus::CompareError>();
+    is_error::<quorate::host::RequestError>();
+    is_error::<quorate::host::StartError>();
+    is_error::<quorate::host::StopError>();
     is_error::<quorate_consensus::paxos::ConfigError>();
     is_error::<quorate_consensus::paxos::Failed>();
     is_error::<quorate_consensus::paxos::Refused>();

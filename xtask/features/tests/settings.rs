@@ -127,7 +127,7 @@ fn configurations_are_sections_of_the_toml_of_a_user() {
     struct Settings {
         log: quorate_wal::Config,
         member: MemberConfig,
-        register: quorate_consensus::hosted::Config,
+        register: quorate::host::Config,
         node: quorate::Config,
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use futures::future::join_all;
-use quorate_consensus::hosted::Register;
+use quorate::consensus::Register;
 use quorate_crdt::OrSet;
 use quorate_crdt::hosted::Replicated;
 use quorate_harness::Site;

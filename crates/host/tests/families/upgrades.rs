@@ -1,7 +1,7 @@
 //! Host 1 runs a program whose type has a new field.
 
 use futures::future::join_all;
-use quorate_consensus::hosted::Register;
+use quorate::consensus::Register;
 use quorate_crdt::OrSet;
 use quorate_crdt::hosted::{Element, Replicated};
 use quorate_host::{Certainty as _, Host, HostConfig, NodeId, RequestError};

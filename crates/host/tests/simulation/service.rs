@@ -1,7 +1,7 @@
 //! The four parts, each as a collection of writes.
 
+use quorate::consensus::Register;
 use quorate::{Node, StateMachine};
-use quorate_consensus::hosted::Register;
 use quorate_crdt::OrSet;
 use quorate_crdt::hosted::Replicated;
 use quorate_host::{BoxError, Host, NodeId};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use quorate_consensus::hosted::{
-    CompareError, Config, NodeId, Register, RequestError, StartError, Version, Versioned,
-};
+use quorate::NodeId;
+use quorate::consensus::{CompareError, Register, Version, Versioned};
+use quorate::host::{Config, RequestError, StartError};
 use quorate_core::Certainty as _;
 use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};

@@ -1,12 +1,12 @@
 //! A register as a part of a host.
 
-use quorate_host::PartStatus;
+use quorate_consensus::paxos;
 use quorate_host::internal::{Family, Kind, Members, Value, gauge};
+use quorate_host::{Config, Host, PartStatus, StartError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Config, Host, LOST_QUORUM, Register, StartError, Waiting};
-use crate::paxos;
+use super::{LOST_QUORUM, Register, Waiting};
 
 impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     /// Starts a voter as the part `name` of `host`. The members are fixed at the bootstrap, so a

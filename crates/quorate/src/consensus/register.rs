@@ -1,4 +1,4 @@
-//! A Paxos register that runs from one call, on a directory and TCP. Start with [`Register`].
+//! The handle of a Paxos register.
 
 mod part;
 
@@ -8,21 +8,15 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 use quorate_codec::node::{is_changed_in_echo, try_value};
+use quorate_consensus::Majority;
+use quorate_consensus::paxos::{self, Failed, Refused, State, Version};
 use quorate_core::{Certainty, Instant, Reply, RequestId};
 use quorate_host::internal::Verdict;
 use quorate_host::{Application, Caller, Environment, OnRollback, Running};
-pub use quorate_host::{
-    Config, Host, HostConfig, NodeId, RequestError, StartError, Status, StopError,
-};
-#[cfg(feature = "tls")]
-pub use quorate_host::{TlsConfig, TlsStage};
+use quorate_host::{Config, RequestError, StartError, Status, StopError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
-
-use crate::Majority;
-pub use crate::paxos::Version;
-use crate::paxos::{self, Failed, Refused, State};
 
 /// A linearizable value of type `T` that every node can read and change, without a leader. The
 /// handle is cheap to clone.
@@ -42,12 +36,14 @@ use crate::paxos::{self, Failed, Refused, State};
 ///
 /// # Examples
 ///
-/// Three processes agree on the owner of a job. The program needs the feature `hosted`, and tokio
-/// with `macros` and `rt-multi-thread`. The example `consensus_register` in the repository also
-/// kills one of the processes.
+/// Three processes agree on the owner of a job. The program needs the feature `consensus`, and
+/// tokio with `macros` and `rt-multi-thread`. The example `consensus_register` in the repository
+/// also kills one of the processes.
 ///
 /// ```rust,no_run
-/// use quorate_consensus::hosted::{Config, NodeId, Register, RequestError};
+/// use quorate::NodeId;
+/// use quorate::consensus::Register;
+/// use quorate::host::{Config, RequestError};
 ///
 /// #[tokio::main]
 /// async fn main() -> Result<(), Box<dyn std::error::Error>> {

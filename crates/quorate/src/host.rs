@@ -1,0 +1,13 @@
+//! One process with several handles: one port, one directory and one settings file.
+
+#[cfg(feature = "grpc")]
+pub use quorate_host::GrpcService;
+#[cfg(feature = "websocket")]
+pub use quorate_host::HttpService;
+#[cfg(feature = "http")]
+pub use quorate_host::MonitoringService;
+pub use quorate_host::{
+    AdminError, Application, BackupInfo, Boot, BoxError, Caller, Config, ConfigError, CustomPart,
+    Environment, Host, HostBuilder, HostConfig, HostStatus, MemberChange, Operable, PartConfig,
+    PartStatus, RequestError, Running, StartError, Status, StopError, verify_backup,
+};
