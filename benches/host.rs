@@ -6,8 +6,10 @@ mod settings;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use futures::executor::block_on;
 use futures::future::try_join_all;
+use quorate::NodeId;
+use quorate::crdt::Replicated;
+use quorate::host::Config;
 use quorate_crdt::OrSet;
-use quorate_crdt::hosted::{Config, NodeId, Replicated};
 
 fn named_set(c: &mut Criterion) {
     // Temporary files of the system may be in memory.

@@ -2,7 +2,7 @@
 
 // Every value type is a thin wrapper around `store`, which does all merging. `crdt` and `merge`
 // have the traits that the types share, and `delta` the format of their changes. `replicator` is
-// the protocol that keeps copies equal, and `hosted` runs it on a directory and TCP. For a message
+// the protocol that keeps copies equal, and `named` puts many values under it. For a message
 // trace, see `tests/scripts/replicator/a_partition`.
 
 mod bounded_counter;
@@ -14,15 +14,15 @@ mod dots;
 mod encoding;
 mod file;
 mod g_counter;
-#[cfg(feature = "hosted")]
-pub mod hosted;
-#[cfg(any(feature = "hosted", feature = "serde"))]
+#[cfg(any(feature = "named", feature = "serde"))]
 mod kind;
 mod lww_map;
 mod lww_register;
 mod merge;
 mod merged;
 mod mv_register;
+#[cfg(feature = "named")]
+pub mod named;
 mod number;
 mod or_map;
 mod or_set;

@@ -39,7 +39,7 @@ pub struct LwwRegister<T> {
 impl<T: Clone + Ord> LwwRegister<T> {
     /// Replaces the value, with a time that is later than that of the current one.
     ///
-    /// In the module `hosted`, that is the wall time unless the clock is behind. Elsewhere it is a
+    /// In the module `named`, that is the wall time unless the clock is behind. Elsewhere it is a
     /// Lamport time: of two concurrent writes, that with more writes before it wins. That rule
     /// also holds after a write with a time in the future, of which the status of a node warns.
     pub fn set(&mut self, value: T) {

@@ -237,7 +237,7 @@ impl<K, V> Place<K, V> {
     }
 
     /// Converts the keys of the path, and the element.
-    #[cfg(feature = "hosted")]
+    #[cfg(feature = "named")]
     pub(crate) fn convert<L, W, E>(
         &self,
         key: impl Fn(&K) -> Result<L, E>,

@@ -53,7 +53,7 @@ use crate::{Delta, ReplicaId};
 
 /// A protocol core that keeps the copies of a value equal. Each node of a group runs one, and can
 /// write even while all others are down. Run it over any transport and storage with
-/// `quorate_transport::drive`, or use `hosted::Replicated`.
+/// `quorate_transport::drive`, or use `quorate::crdt::Replicated`.
 ///
 /// Its deliveries describe local and remote changes, in causal order and once they are durable. An
 /// application builds its view from [`value`](Self::value) when it starts, and then follows the
@@ -128,7 +128,7 @@ use crate::{Delta, ReplicaId};
 ///   default frame size of the TCP transport, and copies stop converging.
 /// - A report omits the gaps left by removals if they exceed [`Config::max_message_bytes`]. The
 ///   peer then sends all removals again.
-/// - Without `hosted`, a node that starts on the log of another group spreads that content.
+/// - Without a host, a node that starts on the log of another group spreads that content.
 ///   [`Event::OtherLog`] reports only a log with a different [`NodeId`].
 /// - Two processes with the same [`NodeId`] get [`Event::IdentityLost`] only if both reach a peer.
 ///   The TCP transport admits only the newer one, so the older one appears partitioned.
@@ -395,26 +395,23 @@ where
     }
 
     /// Returns the value for changes to its local bookkeeping. Entries must change through `write`.
-    #[cfg(feature = "hosted")]
+    #[cfg(feature = "named")]
     pub(crate) const fn value_mut(&mut self) -> &mut T {
         &mut self.value
     }
 
-    /// Returns whether a peer is known to have all of `dots`, which this node has seen.
-    #[cfg(feature = "hosted")]
-    pub(crate) fn has_peer_with(&self, dots: &crate::dots::Context) -> bool {
-        self.peers.values().any(|peer| peer.has(dots))
-    }
-
-    /// Returns whether `node` is a peer that has not reported all of `dots`.
-    #[cfg(feature = "hosted")]
-    pub(crate) fn is_lacking(&self, node: NodeId, dots: &crate::dots::Context) -> bool {
-        self.peers.get(&node).is_some_and(|peer| !peer.has(dots))
+    /// Returns each peer, and whether it has reported all of `dots`, which this node has seen.
+    #[cfg(feature = "named")]
+    pub(crate) fn reports(
+        &self,
+        dots: &crate::dots::Context,
+    ) -> impl Iterator<Item = (NodeId, bool)> {
+        self.peers.iter().map(|(node, peer)| (*node, peer.has(dots)))
     }
 
     /// Returns the peers that have not reported yet, or that have changes which this node lacks.
-    #[cfg(feature = "hosted")]
-    pub(crate) fn peers_ahead(&self) -> Vec<NodeId> {
+    #[must_use]
+    pub fn peers_ahead(&self) -> Vec<NodeId> {
         let has_no_more = |peer: &Peer| {
             peer.is_current && peer.view.as_ref().is_some_and(|view| view.extra.is_empty())
         };

@@ -13,7 +13,7 @@ mod dot_index;
 mod entry;
 mod journal;
 mod merge;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "named")]
 mod view;
 mod write;
 

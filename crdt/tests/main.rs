@@ -6,7 +6,6 @@ mod copies;
 mod divergence;
 mod files;
 mod group;
-mod hosted;
 mod identity;
 mod limits;
 mod models;

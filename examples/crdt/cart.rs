@@ -4,8 +4,10 @@
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.
 
+use quorate::NodeId;
+use quorate::crdt::Replicated;
+use quorate::host::Config;
 use quorate_crdt::OrSet;
-use quorate_crdt::hosted::{Config, NodeId, Replicated};
 use quorate_harness::{Ports, Process};
 use serde::{Deserialize, Serialize};
 

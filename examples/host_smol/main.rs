@@ -14,10 +14,10 @@ mod udp;
 use std::error::Error;
 use std::path::Path;
 
+use quorate::crdt::{Replicated, Value};
 use quorate::{Bytes, Host, HostConfig, Node, NodeId, StateMachine};
 use quorate_core::File;
 use quorate_crdt::OrSet;
-use quorate_crdt::hosted::{Replicated, Value};
 use quorate_sim::kit;
 use quorate_transport::Smol;
 use quorate_wal::Directory;

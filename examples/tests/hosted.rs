@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use quorate::crdt::Replicated;
 use quorate::{Node, StateMachine};
 use quorate_consensus::raft::{self, Raft};
 use quorate_consensus::{Index, Membership};
-use quorate_crdt::hosted::Replicated;
 use quorate_harness::Ports;
 use quorate_host::{Config, NodeId, Running, StartError};
 use quorate_raft_store::RaftStore;

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::join_all;
 use quorate::consensus::Register;
+use quorate::crdt::{Replicated, Value};
 use quorate::{Host, HostConfig, Node, NodeId};
 use quorate_crdt::OrSet;
-use quorate_crdt::hosted::{Replicated, Value};
 use quorate_harness::wait_async::until;
 use quorate_replication::Copies;
 use quorate_replication::hosted::{Index, Replica, Store};

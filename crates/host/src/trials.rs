@@ -120,7 +120,7 @@ impl Trials {
         &self,
         write: &Bytes,
         only: Option<NodeId>,
-        differs: fn(&[u8], &[u8]) -> bool,
+        differs: impl Fn(&[u8], &[u8]) -> bool + Copy,
     ) -> Result<(), RequestError> {
         self.wait_for_first_dials().await;
 

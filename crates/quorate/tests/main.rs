@@ -8,6 +8,8 @@ mod conformance;
 #[cfg(feature = "consensus")]
 mod consensus;
 mod corruption;
+#[cfg(feature = "crdt")]
+mod crdt;
 mod deterministic;
 mod directories;
 #[cfg(feature = "tracing")]

@@ -111,7 +111,7 @@ impl<K> DotIndex<K> {
     }
 
     /// Returns whether `dot` has a slot, which may be vacant.
-    #[cfg(feature = "hosted")]
+    #[cfg(feature = "named")]
     pub(super) fn has_slot(&self, dot: Dot) -> bool {
         self.column(dot.by).is_some_and(|column| column.find(dot.counter).is_ok())
     }

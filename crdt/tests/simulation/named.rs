@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use quorate_crdt::hosted::{Named, Storable};
+use quorate_crdt::named::{Named, Storable};
 use quorate_crdt::quorate_core::{Storage as _, WriteId};
 use quorate_crdt::{Config, Crdt as _, LwwMap, OrMap, Replicator, RwSet, Timestamp};
 use quorate_harness::campaign;

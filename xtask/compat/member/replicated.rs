@@ -1,7 +1,7 @@
 //! `Replicated`, with one map of registers.
 
+use quorate::crdt::{Replicated, Value};
 use quorate_crdt::OrMap;
-use quorate_crdt::hosted::{Replicated, Value};
 
 use crate::adapter::{Adapter, Contents, Result, report};
 use crate::arguments::Arguments;

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use quorate_core::{Instant, NodeId, Wire as _};
-use quorate_crdt::hosted::{Named, Storable};
+use quorate_crdt::named::{Named, Storable};
 use quorate_crdt::{
     BoundedCounter, CausalLog, Config, Crdt as _, Delta, GCounter, LwwMap, LwwRegister, MvRegister,
     OrMap, OrSet, PnCounter, Replicator, RwSet, Timestamp,

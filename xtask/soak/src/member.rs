@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, future};
 
+use quorate::crdt::Replicated;
 use quorate::{Config, Host, HostConfig, Node, StopError};
-use quorate_crdt::hosted::Replicated;
 use quorate_redb::Redb;
 use quorate_shards::{Layout, Shards};
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{join, select};
+use quorate::crdt::Replicated;
 use quorate_core::Timer as _;
 use quorate_crdt::OrSet;
-use quorate_crdt::hosted::Replicated;
 use quorate_host::NodeId;
 use quorate_transactions::saga::SagaId;
 

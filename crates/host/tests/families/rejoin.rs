@@ -1,7 +1,7 @@
 //! A host that was down while all the others were replaced.
 
+use quorate::crdt::Replicated;
 use quorate_crdt::OrSet;
-use quorate_crdt::hosted::Replicated;
 use quorate_host::{Host, HostConfig, NodeId};
 
 use super::assert_has;

@@ -2,8 +2,8 @@
 
 use futures::future::join_all;
 use quorate::consensus::Register;
+use quorate::crdt::{Element, Replicated};
 use quorate_crdt::OrSet;
-use quorate_crdt::hosted::{Element, Replicated};
 use quorate_host::{Certainty as _, Host, HostConfig, NodeId, RequestError};
 use quorate_transactions::hosted::{Participant, Resource};
 use serde::{Deserialize, Serialize};

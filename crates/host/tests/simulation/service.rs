@@ -1,9 +1,9 @@
 //! The four parts, each as a collection of writes.
 
 use quorate::consensus::Register;
+use quorate::crdt::Replicated;
 use quorate::{Node, StateMachine};
 use quorate_crdt::OrSet;
-use quorate_crdt::hosted::Replicated;
 use quorate_host::{BoxError, Host, NodeId};
 use quorate_transactions::hosted::{Participant, Resource};
 use serde::{Deserialize, Serialize};

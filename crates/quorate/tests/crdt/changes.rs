@@ -4,7 +4,8 @@ use std::pin::pin;
 use std::sync::mpsc;
 
 use futures::{FutureExt as _, poll};
-use quorate_crdt::hosted::{ChangesError, RequestError};
+use quorate::crdt::ChangesError;
+use quorate::host::RequestError;
 use quorate_crdt::{CausalLog, OrSet};
 use quorate_harness::Site;
 use quorate_harness::wait_async::ends;

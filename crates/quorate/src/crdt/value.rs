@@ -5,9 +5,10 @@ use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-use super::changes::Subscriber;
+use quorate_crdt::named::{Changes, Storable, Subscriber};
+use quorate_host::RequestError;
+
 use super::service::{self, Node};
-use super::{Changes, RequestError, Storable};
 
 /// One named value of the type `T`, from [`Replicated::value`](super::Replicated::value). Cheap to
 /// make and to clone. It keeps the node running.
@@ -34,8 +35,9 @@ impl<T: Storable> Value<T> {
     /// `Unreadable` if the name has a value of another type. After `Unknown`, repeating an addition
     /// to a counter or a log may count it twice.
     ///
-    /// While a peer runs [another version](super::Element), a write is also `Refused` if that peer
-    /// cannot read it, and `Full` if a concurrent reset or a new id has overtaken its check.
+    /// While a peer runs [another version](quorate_crdt::named::Element), a write is also `Refused`
+    /// if that peer cannot read it, and `Full` if a concurrent reset or a new id has overtaken its
+    /// check.
     pub async fn write<R: Send + 'static>(
         &self,
         change: impl FnOnce(&mut T) -> R + Send + 'static,
@@ -98,19 +100,15 @@ impl<T: Storable> Value<T> {
         name: Result<Arc<str>, RequestError>,
         subscriber: &Subscriber<T::Change>,
     ) {
-        let fail = |subscriber: &Subscriber<T::Change>, error: RequestError| {
-            let notify = subscriber.failure(error.into());
-            notify();
-        };
         let for_node = subscriber.clone();
         let posted = name.and_then(|name| {
             node.post(move |core, service, _| match service.check_added() {
-                Ok(()) => core.value_mut().subscribe::<T>(&name, for_node),
-                Err(error) => fail(&for_node, error),
+                Ok(()) => core.subscribe::<T>(&name, for_node),
+                Err(error) => for_node.fail(error),
             })
         });
         if let Err(error) = posted {
-            fail(subscriber, error);
+            subscriber.fail(error);
         }
     }
 }

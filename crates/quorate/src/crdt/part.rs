@@ -1,18 +1,15 @@
 //! Named values as a part of a host.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use quorate_host::PartStatus;
+use quorate_crdt::Timestamp;
 use quorate_host::internal::{Family, Kind, MemberChange, Members, Value, gauge};
+use quorate_host::{Config, Host, NodeId, PartStatus, RequestError, StartError};
 
-use super::members;
 use super::service::{self, Core, Service};
-use super::{Config, Host, NodeId, Replicated, RequestError, StartError};
-use crate::Timestamp;
-use crate::crdt::Value as _;
+use super::{Replicated, members};
 
 impl Replicated {
     /// Starts a node as the part `name` of `host`. At a later host, requests fail as
@@ -37,7 +34,7 @@ impl Replicated {
     pub async fn on_with(
         host: &Host,
         name: &str,
-        tune: impl FnOnce(&mut crate::Config),
+        tune: impl FnOnce(&mut quorate_crdt::Config),
     ) -> Result<Self, StartError> {
         // A host that was removed while it was down must know that before it takes a write.
         host.hear_from_peers().await;
@@ -105,10 +102,10 @@ impl ReplicatedPart {
     /// Waits until `peer` has all changes that this node has now, unless it stays unreachable.
     async fn fill(&self, peer: NodeId) -> Result<(), RequestError> {
         let running = &self.0.running;
-        let seen = Arc::new(running.with(|core, _, _| core.value().store().seen().clone()).await?);
+        let seen = running.with(|core, _, _| core.seen()).await?;
         let mut failed_checks = 0;
         loop {
-            let seen = Arc::clone(&seen);
+            let seen = seen.clone();
             if !running.with(move |core, _, _| core.is_lacking(peer, &seen)).await? {
                 return Ok(());
             }
@@ -155,7 +152,7 @@ impl Family<Core, Service> for ReplicatedPart {
     const ACKNOWLEDGES_ALONE: bool = true;
 
     fn describe(core: &mut Core, service: &mut Service, status: &mut PartStatus) {
-        status.summary = format!("{} keys and elements", core.value().store().entries().len());
+        status.summary = format!("{} keys and elements", core.value().key_count());
         if let Err(RequestError::NotReady { reason } | RequestError::Refused { reason }) =
             service.check_writable()
         {
@@ -170,7 +167,7 @@ impl Family<Core, Service> for ReplicatedPart {
     }
 
     fn metrics(core: &mut Core, _: &mut Service) -> String {
-        let keys = core.value().store().entries().len() as u64;
+        let keys = core.value().key_count() as u64;
         let ahead = core.peers_ahead().len() as u64;
         gauge("replicated_keys", "Keys and elements of all values", keys)
             + &gauge("replicated_peers_ahead", "Peers whose changes may be missing here", ahead)

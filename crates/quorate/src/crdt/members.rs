@@ -6,9 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::NodeId;
+use quorate_crdt::{LwwMap, Timestamp};
 use serde::{Deserialize, Serialize};
-
-use crate::{LwwMap, Timestamp};
 
 /// The listing of each node id.
 pub(super) type Members = LwwMap<u64, Listing>;
@@ -57,7 +56,7 @@ pub(super) fn removed(members: &Members) -> BTreeSet<NodeId> {
 }
 
 /// Users cannot give a value this name.
-pub(super) const NAME: &str = "";
+pub(super) const NAME: &str = quorate_crdt::named::MEMBERS;
 
 #[cfg(test)]
 mod tests {

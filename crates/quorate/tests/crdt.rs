@@ -8,7 +8,7 @@ mod kinds;
 mod members;
 
 use futures::future::{join_all, try_join_all};
-use quorate_crdt::hosted::{Element, Replicated};
+use quorate::crdt::{Element, Replicated};
 use quorate_crdt::{LwwRegister, OrSet, PnCounter, Timestamp};
 use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};

@@ -1,8 +1,7 @@
 //! Converts the entries of each type of value to their stored form, and back.
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::Wire;
-use quorate_host::RequestError;
+use quorate_core::{RequestError, Wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -30,7 +29,7 @@ use crate::{
 /// new field counts as a use, also `Some(0)`.
 ///
 /// During a rolling upgrade, a compatibility check refuses any write that a connected peer with
-/// another [version](super::Config::program) could not read. The check limits a node to one write
+/// another version could not read. The check limits a node to one write
 /// per round trip, except for plain counters. It skips a peer that is down, or has used neither the
 /// name nor the type since it started.
 ///

@@ -8,12 +8,12 @@ use std::time::Duration;
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _};
 use quorate_core::{Instant, NodeId, Wall, WriteId};
+use quorate_crdt::named::{Named, Questions, Staged};
+use quorate_crdt::{Config, Event, Record, Replicator, Timestamp};
 use quorate_host::{Application, Boot, Caller, Environment, RequestError, Running};
 
 use super::members::{self, Members};
-use super::trial::{Questions, Staged};
-use super::{Named, part};
-use crate::{Config, Event, Record, Replicator, Timestamp};
+use super::part;
 
 pub(super) type Core = Replicator<Named>;
 pub(super) type Node = Running<Core, Service>;
@@ -92,11 +92,19 @@ pub(super) async fn keep_asking(node: Node, mut queue: mpsc::UnboundedReceiver<Q
     .await;
 
     while let Some(questions) = queue.next().await {
-        let asked = AssertUnwindSafe(questions.ask(node.environment().trials())).catch_unwind();
+        let asked = AssertUnwindSafe(ask(&node, &questions)).catch_unwind();
         let panicked = |_| Err(RequestError::refused("the code of its elements has panicked"));
         let outcome = asked.await.unwrap_or_else(panicked);
         post_surely(&node, move |core, service, now| service.end_trial(core, now, outcome)).await;
     }
+}
+
+async fn ask(node: &Node, questions: &Questions) -> Result<(), RequestError> {
+    let differs = |question: &[u8], echo: &[u8]| questions.differs(question, echo);
+    for part in questions.parts() {
+        node.environment().trials().check(part, None, differs).await?;
+    }
+    Ok(())
 }
 
 /// Posts a command for which all later writes wait, even if the queue is full at first.
@@ -175,9 +183,9 @@ impl Service {
         }
 
         let time = self.wall_time();
-        core.value_mut().stages_writes = self.environment.trials().are_needed();
+        core.stage_writes(self.environment.trials().are_needed());
         let changed = catch_unwind(AssertUnwindSafe(|| change(core, now, time)));
-        let staged = core.value_mut().staged.take();
+        let staged = core.take_staged();
         let answer: Answer = match changed {
             Ok(Ok(result)) => Box::new(|durable| caller.answer(durable.map(|()| Ok(result)))),
             Ok(Err(error)) => return caller.answer(Err(error)),
@@ -187,7 +195,7 @@ impl Service {
         match staged {
             Some(staged) => {
                 // The receiver ends only with the node.
-                _ = self.questions.unbounded_send(staged.questions.clone());
+                _ = self.questions.unbounded_send(staged.questions().clone());
                 self.in_trial = Some(InTrial { staged, answer });
             }
             // A write without a change waits too: its result may depend on an earlier one.
@@ -288,10 +296,8 @@ impl Service {
         }
 
         self.environment.set_peers(&members);
-        core.value_mut().has_new_members = false;
-        core.value_mut().is_alone = members.len() + removed.len() <= 1;
+        core.set_listed_members(now, members.keys().copied(), &removed);
         self.environment.set_removed(removed);
-        core.set_members(now, members.keys().copied());
         self.diverged_peers.retain(|peer| members.contains_key(peer));
         self.report_divergence();
         let is_removed = !members.contains_key(&self.config.node);
@@ -306,8 +312,8 @@ impl Application<Core> for Service {
     }
 
     fn deliver_to(&mut self, core: &mut Core, now: Instant, change: u64) {
-        core.value_mut().handle_durable(change);
-        if core.value().has_new_members {
+        core.notify_subscribers(change);
+        if core.value().has_new_members() {
             self.update_members(core, now);
         }
         self.check_rebuild(core);

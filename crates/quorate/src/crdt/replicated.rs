@@ -1,18 +1,18 @@
 //! The handle of a node with named values.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::channel::{mpsc, oneshot};
-use quorate_host::Running;
-use quorate_host::quorate_transport::tcp::AddressError;
+use quorate_crdt::ReplicaId;
+use quorate_crdt::named::Storable;
+use quorate_host::internal::Verdict;
+use quorate_host::{Config, NodeId, RequestError, Running, StartError, Status, StopError};
+use quorate_transport::tcp::AddressError;
 
 use super::members::{self, Listing, Members};
 use super::service::{self, Node, Service};
-use super::{Config, NodeId, RequestError, StartError, Status, StopError, Storable, Value, value};
-use crate::ReplicaId;
-use crate::crdt::Value as _;
+use super::{Value, value};
 
 /// A node that replicates any number of named CRDTs among its peers. Cheap to clone.
 ///
@@ -31,8 +31,10 @@ use crate::crdt::Value as _;
 /// # Examples
 ///
 /// ```rust,no_run
+/// use quorate::NodeId;
+/// use quorate::crdt::Replicated;
+/// use quorate::host::Config;
 /// use quorate_crdt::OrSet;
-/// use quorate_crdt::hosted::{Config, NodeId, Replicated};
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -87,7 +89,7 @@ impl Replicated {
     /// See [`StartError`]. Messages may have at most 3 MiB, and entries their default size.
     pub async fn start_with(
         config: Config,
-        tune: impl FnOnce(&mut crate::Config),
+        tune: impl FnOnce(&mut quorate_crdt::Config),
     ) -> Result<Self, StartError> {
         let tuned = Self::settings(&config, tune);
         Self::launch(config, tuned).await
@@ -95,9 +97,9 @@ impl Replicated {
 
     pub(super) fn settings(
         config: &Config,
-        tune: impl FnOnce(&mut crate::Config),
-    ) -> crate::Config {
-        let mut tuned = crate::Config::new(config.node, config.peers.keys().copied());
+        tune: impl FnOnce(&mut quorate_crdt::Config),
+    ) -> quorate_crdt::Config {
+        let mut tuned = quorate_crdt::Config::new(config.node, config.peers.keys().copied());
         // Each write has a record and a delivery, and messages need room too.
         tuned.max_outputs = tuned.max_outputs.max(config.max_requests.saturating_mul(4));
         tune(&mut tuned);
@@ -106,23 +108,24 @@ impl Replicated {
 
     pub(super) async fn launch(
         mut config: Config,
-        tuned: crate::Config,
+        mut tuned: quorate_crdt::Config,
     ) -> Result<Self, StartError> {
-        let defaults = crate::Config::new(config.node, config.peers.keys().copied());
+        let defaults = quorate_crdt::Config::new(config.node, config.peers.keys().copied());
         check_limit("max_message_bytes", tuned.max_message_bytes, MESSAGE_BYTES_MAX)?;
         check_limit("max_entry_bytes", tuned.max_entry_bytes, defaults.max_entry_bytes)?;
-        let crate::Config { node, members, peers, .. } = defaults;
-        let settings = crate::Config { node, members, peers, ..tuned };
+        tuned.node = defaults.node;
+        tuned.members = defaults.members;
+        tuned.peers = defaults.peers;
 
         config.on_rollback = quorate_host::OnRollback::Merge;
         config.has_trials = true;
         let (questions, queue) = mpsc::unbounded();
         let running = Running::start_anywhere(config, "crdt", |boot| {
-            Ok(Service::start(settings, boot, questions)?)
+            Ok(Service::start(tuned, boot, questions)?)
         });
         let running = running.await?;
 
-        running.answer_trials(service::Core::answer_trial);
+        running.answer_trials(|core, question| Verdict::of(core.answer_trial(question)));
         running.spawn(|running| service::keep_asking(running, queue));
         running.each_second(|core, service, _| {
             // A clock may be set without any write.
@@ -135,8 +138,8 @@ impl Replicated {
     /// Waits, without a timeout, until this node has caught up with every other member.
     ///
     /// Until then, a node on an empty or restored directory shows stale values, and a
-    /// [`BoundedCounter`](crate::BoundedCounter) could spend its rights twice. Call this after each
-    /// start, unless the node must serve while a member is down.
+    /// [`BoundedCounter`](quorate_crdt::BoundedCounter) could spend its rights twice. Call this
+    /// after each start, unless the node must serve while a member is down.
     ///
     /// # Errors
     ///
@@ -200,10 +203,9 @@ impl Replicated {
     ///
     /// [`RequestError`] if the node has stopped.
     pub async fn flush(&self) -> Result<(), RequestError> {
-        let seen = self.running.with(|core, _, _| core.value().store().seen().clone()).await?;
-        let seen = Arc::new(seen);
+        let seen = self.running.with(|core, _, _| core.seen()).await?;
         loop {
-            let seen = Arc::clone(&seen);
+            let seen = seen.clone();
             if self.running.with(move |core, _, _| core.has_peer_with(&seen)).await? {
                 return Ok(());
             }
@@ -255,7 +257,7 @@ impl Replicated {
     }
 
     /// Returns the id under which `node` writes, once it is known. A
-    /// [`BoundedCounter`](crate::BoundedCounter) needs it for a transfer.
+    /// [`BoundedCounter`](quorate_crdt::BoundedCounter) needs it for a transfer.
     ///
     /// # Errors
     ///
@@ -264,7 +266,7 @@ impl Replicated {
         self.running.with(move |core, _, _| core.replica_of(node)).await
     }
 
-    /// Writes under a new id: see [`Replicator::renew`](crate::Replicator::renew).
+    /// Writes under a new id: see [`Replicator::renew`](quorate_crdt::Replicator::renew).
     ///
     /// # Errors
     ///

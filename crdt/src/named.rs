@@ -1,23 +1,65 @@
-//! All named values as one CRDT, and the commands of its replicator. There is no I/O here.
+//! Any number of named values of any types, under one [`Replicator`].
+//!
+//! This is the core of `quorate::crdt::Replicated`, which adds a directory and TCP. Use it directly
+//! with your own transport and storage.
+//!
+//! The values share one log and one connection to each peer. Their entries are stored as bytes, so
+//! a node also keeps and relays values whose types it does not know.
+//!
+//! ```text
+//! OrSet<Item> "cart:7"    PnCounter "visits"     decoded at their first use, then kept current
+//!          \                  /
+//!   name | kind | element -> dot | content       one CRDT with all entries
+//!                   |
+//!              Replicator
+//! ```
+//!
+//! # Examples
+//!
+//! ```
+//! use quorate_crdt::named::Named;
+//! use quorate_crdt::quorate_core::{Instant, NodeId};
+//! use quorate_crdt::{Config, OrSet, Replicator, Timestamp};
+//!
+//! let now = Instant::default();
+//! let mut core = Replicator::<Named>::new(Config::new(NodeId(1), []), [], 7, now);
+//! let add_tea = |cart: &mut OrSet<String>| cart.add("tea".into());
+//! core.write_named(now, Timestamp::MIN, "cart:7", add_tea)?;
+//! assert_eq!(core.read_named("cart:7", OrSet::<String>::len)?, 1);
+//! # Ok::<(), quorate_crdt::quorate_core::RequestError>(())
+//! ```
+
+mod changes;
+mod commands;
+mod future_times;
+mod storable;
+mod stored;
+mod trial;
+mod view;
 
 use std::any::{Any, TypeId, type_name};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
-use quorate_core::{Bytes, Instant};
-use quorate_host::RequestError;
-use quorate_host::internal::Verdict;
-
-use super::changes::{Notification, Subscriber};
-use super::future_times::FutureTimes;
-use super::stored::{Content, Key};
-use super::trial::{self, Question, Reader, Staged};
-use super::view::{AnyView, Difference, View, Whole};
-use super::{Storable, members};
+use self::changes::Notification;
+use self::future_times::FutureTimes;
+use self::stored::{Content, Key};
+use self::trial::Reader;
+use self::view::{AnyView, Difference, View, Whole};
+#[cfg(doc)]
+use crate::Replicator;
 use crate::crdt::{Crdt, Value};
 use crate::dots::Dot;
 use crate::store::{Dotted, Entry};
-use crate::{Replicator, Timestamp, WriteError};
+
+pub use self::changes::{Changes, ChangesError, Subscriber};
+pub use self::commands::Seen;
+pub use self::storable::{Element, Storable};
+pub use self::trial::{Questions, Staged};
+
+/// The name of the value in which a driver lists the members. While a change of that list is
+/// [unprocessed](Named::has_new_members), no tombstone is collected.
+pub const MEMBERS: &str = "";
 
 /// The entries of all named values, and a view of each value that was used.
 ///
@@ -25,7 +67,6 @@ use crate::{Replicator, Timestamp, WriteError};
 ///
 /// - Under a [`Replicator`], each view has exactly the entries of its name and kind.
 /// - Subscribers get changes in their order, and only durable ones.
-#[doc(hidden)]
 pub struct Named {
     whole: Whole,
     views: Views,
@@ -35,12 +76,12 @@ pub struct Named {
     durable_changes: u64,
     notifications: VecDeque<Held>,
     /// Whether the list of members has changed since the replicator has got it.
-    pub(super) has_new_members: bool,
+    has_new_members: bool,
     /// Whether the list has never had another node. This node may then be about to join a group.
-    pub(super) is_alone: bool,
+    is_alone: bool,
     /// Whether the next write with data of the user goes into `staged`, for a compatibility check.
-    pub(super) stages_writes: bool,
-    pub(super) staged: Option<Staged>,
+    stages_writes: bool,
+    staged: Option<Staged>,
 }
 
 #[derive(Default)]
@@ -58,95 +99,10 @@ struct Held {
     notification: Notification,
 }
 
-#[doc(hidden)]
-impl Replicator<Named> {
-    pub fn read_named<T: Storable, R>(
-        &mut self,
-        name: &str,
-        read: impl FnOnce(&T) -> R,
-    ) -> Result<R, RequestError> {
-        let Named { whole, views, .. } = self.value_mut();
-        views.open(name).read(whole, read)
-    }
-
-    /// Changes a value. `time` is the wall time.
-    pub fn write_named<T: Storable, R>(
-        &mut self,
-        now: Instant,
-        time: Timestamp,
-        name: &str,
-        change: impl FnOnce(&mut T) -> R,
-    ) -> Result<R, RequestError> {
-        let write = |named: &mut Named| {
-            let (result, written) = named.views.open(name).write(&named.whole, time, change)?;
-            if named.stages_writes && name != members::NAME && written.has_user_data() {
-                named.staged = Some(Staged::new::<T>(written, &named.whole));
-            } else {
-                written.apply(&mut named.whole);
-            }
-            Ok(result)
-        };
-        self.write(now, write).map_err(refusal)?
-    }
-
-    pub(super) fn apply_staged(
-        &mut self,
-        now: Instant,
-        staged: Staged,
-    ) -> Result<(), RequestError> {
-        self.write(now, |named| staged.apply(&mut named.whole)).map_err(refusal)?
-    }
-
-    /// Reads the write of a peer with each type that this run has used for its name, or else with
-    /// the type that has the same name in Rust. Any other write may belong to a new feature.
-    #[must_use]
-    pub fn answer_trial(&self, question: &Bytes) -> Verdict {
-        let question = match Question::decode(question.clone()) {
-            Ok(question) => question,
-            Err(error) => return Verdict::Refused(error.to_string()),
-        };
-        let Views { by_name, readers, .. } = &self.value().views;
-        let readers: Vec<Reader> =
-            match question.entries.first().and_then(|(key, _)| by_name.get(&*key.name)) {
-                Some(views) => views.values().map(|view| view.reader()).collect(),
-                None => readers.get(&*question.type_name).copied().into_iter().collect(),
-            };
-        let mut verdicts = readers.into_iter().map(|read| read(&question));
-        verdicts.find(|verdict| *verdict != Verdict::Accepted).unwrap_or(Verdict::Accepted)
-    }
-
-    /// Returns a warning if an entry has a time well after the wall time `now`.
-    pub fn check_times(&mut self, now: Timestamp) -> Option<String> {
-        let Named { whole, future_times, .. } = self.value_mut();
-        future_times.check(whole, now)
-    }
-
-    /// Removes all entries of `name`. Returns whether there were any.
-    pub(super) fn remove_named(&mut self, now: Instant, name: &str) -> Result<bool, RequestError> {
-        let following = self.value().keys_from(name);
-        let keys: Vec<Key> = following.take_while(|key| *key.name == *name).cloned().collect();
-        self.write(now, |named| named.whole.remove(&keys)).map_err(refusal)
-    }
-}
-
 impl Named {
-    pub(super) fn subscribe<T: Storable>(&mut self, name: &str, subscriber: Subscriber<T::Change>) {
-        let notification = self.views.open::<T>(name).subscribe(&self.whole, subscriber);
-        self.notifications.push_back(Held { change: self.changes, notification });
-        self.handle_durable(self.durable_changes);
-    }
-
-    /// Notifies the subscribers of all changes up to `change`.
-    pub(super) fn handle_durable(&mut self, change: u64) {
-        self.durable_changes = change;
-        let count = self.notifications.partition_point(|held| held.change <= change);
-        for Held { notification, .. } in self.notifications.drain(..count) {
-            notification();
-        }
-    }
-
     /// Returns the names that begin with `prefix` and have entries, in ascending order.
-    pub(super) fn names(&self, prefix: &str) -> Vec<String> {
+    #[must_use]
+    pub fn names(&self, prefix: &str) -> Vec<String> {
         let mut names = Vec::new();
         let mut next = self.keys_from(prefix).next();
         while let Some(key) = next.filter(|key| key.name.starts_with(prefix)) {
@@ -155,6 +111,27 @@ impl Named {
             next = self.keys_from(&format!("{}\0", key.name)).next();
         }
         names
+    }
+
+    /// Returns the number of keys and elements in all values.
+    #[must_use]
+    pub fn key_count(&self) -> usize {
+        self.whole.entries().len()
+    }
+
+    /// Returns whether the value [`MEMBERS`] has changed since the last call of
+    /// [`set_listed_members`](Replicator::set_listed_members).
+    #[must_use]
+    pub const fn has_new_members(&self) -> bool {
+        self.has_new_members
+    }
+
+    /// Notifies the subscribers of all durable changes.
+    fn notify(&mut self) {
+        let count = self.notifications.partition_point(|held| held.change <= self.durable_changes);
+        for Held { notification, .. } in self.notifications.drain(..count) {
+            notification();
+        }
     }
 
     fn keys_from<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Key> + use<'a> {
@@ -227,7 +204,7 @@ impl Value for Named {
         for entry in removed {
             differences.entry(&entry.key.name).or_default().removed.push(entry);
         }
-        self.has_new_members |= differences.contains_key(members::NAME);
+        self.has_new_members |= differences.contains_key(MEMBERS);
         for (name, difference) in differences {
             let Some(views) = self.views.by_name.get_mut(name) else { continue };
             for view in views.values_mut() {
@@ -257,14 +234,7 @@ impl Value for Named {
 
 impl fmt::Debug for Named {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Named").field("keys", &self.whole.entries().len()).finish_non_exhaustive()
-    }
-}
-
-fn refusal(error: WriteError) -> RequestError {
-    match error {
-        WriteError::Full { .. } => RequestError::Full,
-        other => RequestError::refused(other),
+        f.debug_struct("Named").field("keys", &self.key_count()).finish_non_exhaustive()
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use quorate_host::RequestError;
+use quorate_core::RequestError;
 
 use super::Storable;
 use super::changes::{Notification, Subscriber};

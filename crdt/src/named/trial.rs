@@ -8,11 +8,10 @@
 //! ```
 
 use std::any::type_name;
+use std::fmt;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::{DecodeError, Wire as _};
-use quorate_host::RequestError;
-use quorate_host::internal::{Trials, Verdict};
+use quorate_core::{DecodeError, RequestError, Wire as _};
 
 use super::Storable;
 use super::stored::{Content, Key};
@@ -21,16 +20,18 @@ use crate::dots::Dot;
 use crate::store::Dotted;
 
 /// A write that has not changed the store yet. No other local write may be made meanwhile.
-pub(super) struct Staged {
+pub struct Staged {
     written: Written,
     next_dot: Dot,
     /// The entries from which its totals of counters were computed.
     counts: Vec<Dotted<Content>>,
-    pub(super) questions: Questions,
+    questions: Questions,
 }
 
-#[derive(Clone)]
-pub(super) struct Questions {
+/// The data of a [`Staged`] write, for [`answer_trial`](crate::Replicator::answer_trial) at peers
+/// with another version.
+#[derive(Clone, Debug)]
+pub struct Questions {
     parts: Vec<Bytes>,
     differs: fn(&[u8], &[u8]) -> bool,
 }
@@ -41,8 +42,8 @@ pub(super) struct Question {
     pub(super) entries: Vec<(Key, Content)>,
 }
 
-/// Reads the entries of a question as one type.
-pub(super) type Reader = fn(&Question) -> Verdict;
+/// Reads the entries of a question as one type, and returns the echo or the reason for a refusal.
+pub(super) type Reader = fn(&Question) -> Result<Option<Bytes>, String>;
 
 impl Staged {
     pub(super) fn new<T: Storable>(written: Written, whole: &Whole) -> Self {
@@ -66,6 +67,12 @@ impl Staged {
         }
     }
 
+    /// Returns what the peers must be able to read before the write is applied.
+    #[must_use]
+    pub const fn questions(&self) -> &Questions {
+        &self.questions
+    }
+
     /// Makes the write, which is concurrent with all changes that peers have sent meanwhile.
     pub(super) fn apply(self, whole: &mut Whole) -> Result<(), RequestError> {
         // The replicator has changed its id, or has used the dots of this write.
@@ -81,12 +88,23 @@ impl Staged {
     }
 }
 
+impl fmt::Debug for Staged {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Staged").finish_non_exhaustive()
+    }
+}
+
 impl Questions {
-    pub(super) async fn ask(self, trials: &Trials) -> Result<(), RequestError> {
-        for part in &self.parts {
-            trials.check(part, None, self.differs).await?;
-        }
-        Ok(())
+    /// Returns the questions, of about 256 KiB each.
+    #[must_use]
+    pub fn parts(&self) -> &[Bytes] {
+        &self.parts
+    }
+
+    /// Returns whether the `echo` of a peer has other values than the `question`.
+    #[must_use]
+    pub fn differs(&self, question: &[u8], echo: &[u8]) -> bool {
+        (self.differs)(question, echo)
     }
 }
 
@@ -102,7 +120,7 @@ impl Question {
 }
 
 /// The [`Reader`] for `T`.
-pub(super) fn read<T: Storable>(question: &Question) -> Verdict {
+pub(super) fn read<T: Storable>(question: &Question) -> Result<Option<Bytes>, String> {
     let mut echo = BytesMut::new();
     question.type_name.encode(&mut echo);
     let mut is_changed = false;
@@ -112,14 +130,14 @@ pub(super) fn read<T: Storable>(question: &Question) -> Verdict {
         let (element, echoed) = match typed.and_then(|(key, payload)| T::to_stored(&key, &payload))
         {
             Ok(stored) => stored,
-            Err(RequestError::Unreadable { reason }) => return Verdict::Refused(reason),
-            Err(error) => return Verdict::Refused(error.to_string()),
+            Err(RequestError::Unreadable { reason }) => return Err(reason),
+            Err(error) => return Err(error.to_string()),
         };
         is_changed |= *element != *key.element || echoed != *content;
         Key { element: element[..].into(), ..key.clone() }.encode(&mut echo);
         echoed.encode(&mut echo);
     }
-    if is_changed { Verdict::Echo(echo.freeze()) } else { Verdict::Accepted }
+    Ok(is_changed.then(|| echo.freeze()))
 }
 
 fn differs<T: Storable>(question: &[u8], echo: &[u8]) -> bool {
@@ -154,6 +172,6 @@ mod tests {
         };
         // The number 7 in a longer form than this version writes.
         let question = Question::decode(stored(b"\x02\xcc\x07")).unwrap();
-        assert_eq!(read::<OrSet<u8>>(&question), Verdict::Echo(stored(b"\x01\x07")));
+        assert_eq!(read::<OrSet<u8>>(&question), Ok(Some(stored(b"\x01\x07"))));
     }
 }

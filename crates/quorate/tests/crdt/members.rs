@@ -3,14 +3,14 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
+use quorate::NodeId;
+use quorate::crdt::Replicated;
 use quorate_crdt::RwSet;
-use quorate_crdt::hosted::{NodeId, Replicated};
 use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};
 use quorate_membership::Cluster;
 
-use super::{add, elements, start};
-use crate::hosted::node_config;
+use super::{add, elements, node_config, start};
 
 async fn ids(node: &Replicated) -> Vec<u64> {
     node.members().await.unwrap().keys().map(|node| node.0).collect()

@@ -4,17 +4,18 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_core::Certainty as _;
+use quorate_crdt::Timestamp;
+use quorate_host::RequestError;
 use quorate_membership::{Change, Changes, Cluster};
 
 use super::members::{self, Listing, Members};
-use super::{Replicated, RequestError, service};
-use crate::Timestamp;
+use super::{Replicated, service};
 
 impl Replicated {
     /// Adds each member of `cluster` that has also called this method, with the same
-    /// [`Config::cluster`](super::Config::cluster), until `cluster` is dropped. A node then needs
-    /// only itself among its peers. With the address `0.0.0.0:PORT`, it announces the IP address of
-    /// `cluster`.
+    /// [`Config::cluster`](quorate_host::Config::cluster), until `cluster` is dropped. A node then
+    /// needs only itself among its peers. With the address `0.0.0.0:PORT`, it announces the IP
+    /// address of `cluster`.
     ///
     /// A member that fails or leaves stays a member here, so ids must survive restarts. Use
     /// [`remove_member`](Self::remove_member) for one that is gone for good. Only

@@ -8,11 +8,11 @@ use std::task::{Context, Poll, ready};
 
 use futures::channel::mpsc;
 use futures::{Stream, StreamExt};
-use quorate_host::RequestError;
+use quorate_core::RequestError;
 use thiserror::Error;
 
-/// The changes `C` of one value, from [`Value::changes`](super::Value::changes). The stream ends
-/// after its first error, and does not keep the node running.
+/// The changes `C` of one value. The stream ends after its first error, and does
+/// not keep the node running.
 #[must_use = "changes wait in memory until they are read"]
 pub struct Changes<C> {
     receiver: mpsc::UnboundedReceiver<Result<C, ChangesError>>,
@@ -33,9 +33,9 @@ pub enum ChangesError {
     Request(#[from] RequestError),
 }
 
-/// The sending side of [`Changes`].
-#[derive(Clone)]
-pub(super) struct Subscriber<C> {
+/// The sending side of [`Changes`], for [`subscribe`](crate::Replicator::subscribe).
+#[derive(Clone, Debug)]
+pub struct Subscriber<C> {
     sender: mpsc::UnboundedSender<Result<C, ChangesError>>,
     backlog: Arc<AtomicUsize>,
     /// The most entries that the value has had since the subscription.
@@ -47,7 +47,8 @@ pub(super) struct Subscriber<C> {
 pub(super) type Notification = Box<dyn FnOnce() + Send>;
 
 impl<C> Changes<C> {
-    pub(super) fn channel() -> (Subscriber<C>, Self) {
+    /// Returns an empty stream with its sending side.
+    pub fn channel() -> (Subscriber<C>, Self) {
         let (sender, receiver) = mpsc::unbounded();
         let changes = Self { receiver, backlog: Arc::default(), error: None };
         let backlog = Arc::clone(&changes.backlog);
@@ -92,6 +93,12 @@ impl<C> fmt::Debug for Changes<C> {
 }
 
 impl<C: Send + 'static> Subscriber<C> {
+    /// Ends the stream with `error`.
+    pub fn fail(&self, error: RequestError) {
+        let notify = self.failure(error.into());
+        notify();
+    }
+
     /// Returns the notification for `changes` of a value that has `entries` afterwards.
     pub(super) fn notification(&mut self, changes: Vec<C>, entries: usize) -> Notification {
         self.peak_entries = self.peak_entries.max(entries);

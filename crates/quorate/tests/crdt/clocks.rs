@@ -1,8 +1,9 @@
 //! Times in the future, which decide between concurrent writes in place of the clocks.
 
-use quorate_clocks::{SystemSource, TimeSource as _};
+use quorate::crdt::Replicated;
+use quorate::crdt::quorate_clocks::{SystemSource, TimeSource as _};
 use quorate_core::{Instant, NodeId};
-use quorate_crdt::hosted::{Named, Replicated};
+use quorate_crdt::named::Named;
 use quorate_crdt::{Config, LwwMap, LwwRegister, Replicator, Timestamp};
 use quorate_harness::Site;
 use quorate_harness::wait_async::until;

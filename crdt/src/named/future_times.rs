@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::members;
+use super::MEMBERS;
 use super::stored::{Content, Key};
 use super::view::Whole;
 use crate::Timestamp;
@@ -57,7 +57,7 @@ impl FutureTimes {
              of two concurrent writes may win: correct the clocks of all nodes"
         );
 
-        Some(if **name == *members::NAME {
+        Some(if **name == *MEMBERS {
             format!("the list of members {problem}, and until that time change it at only one node")
         } else {
             format!(

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt as _;
-use quorate_crdt::hosted::{Named, RequestError, Storable};
+use quorate::crdt::Storable;
+use quorate::host::RequestError;
+use quorate_crdt::named::Named;
 use quorate_crdt::quorate_core::{Certainty as _, Instant, NodeId};
 use quorate_crdt::{
     BoundedCounter, CausalLog, Config, Crdt as _, GCounter, LwwMap, LwwRegister, MvRegister, OrMap,
