@@ -7,7 +7,9 @@ use std::net::TcpListener;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use futures::executor::block_on;
 use futures::future::try_join_all;
-use quorate_replication::hosted::{Config, NodeId, Replica, Store};
+use quorate::NodeId;
+use quorate::host::Config;
+use quorate::replication::{Replica, Store};
 use quorate_replication::{Bytes, Copies};
 use tempfile::TempDir;
 

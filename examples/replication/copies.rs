@@ -14,9 +14,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate::NodeId;
+use quorate::host::Config;
+use quorate::replication::Replica;
 use quorate_harness::{Ports, Process, follow_parent};
 use quorate_replication::Copies;
-use quorate_replication::hosted::{Config, NodeId, Replica};
 use quorate_replication::primary::Index;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;

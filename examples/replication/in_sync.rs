@@ -8,9 +8,11 @@
 use std::error::Error;
 use std::time::Duration;
 
+use quorate::NodeId;
+use quorate::host::Config;
+use quorate::replication::Replica;
 use quorate_harness::Ports;
 use quorate_replication::Copies;
-use quorate_replication::hosted::{Config, NodeId, Replica};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {

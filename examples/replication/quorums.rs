@@ -9,9 +9,11 @@
 //! To use this example outside the repository, add the dependency `quorate-harness`.
 
 use futures::future::{join_all, try_join_all};
+use quorate::NodeId;
+use quorate::host::Config;
+use quorate::replication::Store;
 use quorate_harness::Ports;
 use quorate_replication::Copies;
-use quorate_replication::hosted::{Config, NodeId, Store};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 

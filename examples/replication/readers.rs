@@ -8,10 +8,12 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
+use quorate::NodeId;
+use quorate::host::Config;
+use quorate::replication::Replica;
 use quorate_harness::Ports;
 use quorate_partitioning::{Node, Placement as _, Ring};
 use quorate_replication::Copies;
-use quorate_replication::hosted::{Config, NodeId, Replica};
 use quorate_replication::primary::Index;
 use serde::{Deserialize, Serialize};
 

@@ -9,9 +9,11 @@ use std::fs;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
+use quorate::NodeId;
+use quorate::host::Config;
+use quorate::replication::Store;
 use quorate_harness::Ports;
 use quorate_replication::Copies;
-use quorate_replication::hosted::{Config, NodeId, Store};
 use tokio::time::sleep;
 
 #[tokio::main]

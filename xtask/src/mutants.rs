@@ -100,8 +100,12 @@ fn is_chosen(mutant: &Mutant, choice: Choice<'_>) -> bool {
         "shards" => vec!["shards", "raft-store"],
         _ => vec![name],
     });
-    dirs.is_none_or(|dirs| dirs.contains(&mutant.dir.trim_start_matches("crates/")))
-        && choice.name.is_none_or(|name| mutant.name.contains(name))
+    let is_in_crate =
+        dirs.is_none_or(|dirs| dirs.contains(&mutant.dir.trim_start_matches("crates/")));
+    // The handles of a family are tested in `quorate`, in lists with the name of that family.
+    let is_of_handle =
+        choice.family.is_some_and(|name| mutant.list.contains(&format!("/mutants/{name}")));
+    (is_in_crate || is_of_handle) && choice.name.is_none_or(|name| mutant.name.contains(name))
 }
 
 #[cfg(test)]

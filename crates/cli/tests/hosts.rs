@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::future::join_all;
 use quorate::consensus::Register;
 use quorate::crdt::{Replicated, Value};
+use quorate::replication::{Index, Replica, Store};
 use quorate::{Host, HostConfig, Node, NodeId};
 use quorate_crdt::OrSet;
 use quorate_harness::wait_async::until;
 use quorate_replication::Copies;
-use quorate_replication::hosted::{Index, Replica, Store};
 use quorate_transactions::hosted::{Participant, Resource};
 use serde::{Deserialize, Serialize};
 

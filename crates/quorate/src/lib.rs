@@ -30,6 +30,8 @@ pub mod host;
 pub mod internal;
 mod node;
 mod protocol;
+#[cfg(feature = "replication")]
+pub mod replication;
 mod server;
 #[doc(hidden)]
 pub mod simulated;

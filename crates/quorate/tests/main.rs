@@ -29,6 +29,8 @@ mod operators;
 mod parts;
 mod properties;
 mod remote;
+#[cfg(feature = "replication")]
+mod replication;
 mod requests;
 mod rivals;
 mod roles;

@@ -2,12 +2,10 @@
 
 // `primary` (the log) and `leaderless` (the store) are independent protocol cores that share only
 // `Copies`. Start reading at `primary/replica.rs` or `leaderless/store.rs`; each lists its modules.
-// `hosted` runs either core on a directory and TCP. For message traces of a failover and of a
+// For message traces of a failover and of a
 // tombstone removal, see `primary/divergence` and `leaderless/a_deletion` in `tests/scripts`.
 
 mod copies;
-#[cfg(feature = "hosted")]
-pub mod hosted;
 pub mod leaderless;
 pub mod primary;
 

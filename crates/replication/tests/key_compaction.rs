@@ -1,41 +1,20 @@
-//! Logs that are compacted by key. An entry such as `a=1,b` sets `a` and deletes `b`.
+//! Logs that are compacted by key.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use quorate_core::{BytesMut, Storage as _, Wire as _};
-use quorate_harness::Site;
-use quorate_harness::wait_async::{ends, until};
 use quorate_replication::primary::{
     Answer, Delivery, Entries, Entry, Index, LogStore, Message, Problem, Replica,
 };
-use quorate_replication::{Copies, NodeId, hosted};
-use quorate_wal::{Compaction, Keyed, Keying, Wal};
+use quorate_replication::{Copies, NodeId};
+use quorate_wal::{Compaction, Wal};
 
 use crate::cluster::{Authority, Cluster};
 use crate::conformance::{from_hex, reread};
-use crate::hosted::node_config;
 use crate::log_store::corrupt;
+use crate::pairs::{Pairs, listing, pairs, without_delay};
 
 pub(crate) type Table = BTreeMap<String, String>;
-
-pub(crate) struct Pairs;
-
-impl Keying for Pairs {
-    fn items(&mut self, record: &[u8], item: &mut dyn FnMut(Keyed<'_>)) {
-        for pair in pairs(record) {
-            item(match pair.split_once('=') {
-                Some((key, _)) => Keyed::Value(key.as_bytes().into()),
-                None => Keyed::Tombstone(pair.as_bytes().into()),
-            });
-        }
-    }
-
-    fn retain(&mut self, record: &[u8], kept: &[bool]) -> Vec<u8> {
-        let rest = pairs(record).zip(kept).filter_map(|(pair, is_kept)| is_kept.then_some(pair));
-        rest.collect::<Vec<_>>().join(",").into_bytes()
-    }
-}
 
 pub(crate) fn apply(table: &mut Table, data: &[u8]) {
     for pair in pairs(data) {
@@ -378,94 +357,6 @@ fn the_pushes_of_a_compacted_log_keep_their_meaning() {
     }
 }
 
-#[tokio::test]
-async fn a_hosted_replica_stays_compacted_after_a_restart() {
-    let site = Site::new();
-    let replica = hosted::Replica::start(node_config(&site, 1, &[1])).await.unwrap();
-    for text in ["a=1", "b=1", "b,c=1", "a=2"] {
-        ends(replica.append(text.into(), Copies::One)).await.unwrap();
-    }
-    until(async || replica.status().log.commit_index == Index(4)).await;
-    assert_eq!(ends(replica.compact_by_key(without_delay(), Pairs)).await.unwrap().removed, 2);
-    replica.stop().await;
-
-    let replica = hosted::Replica::start(node_config(&site, 1, &[1])).await.unwrap();
-    let entries = ends(replica.read(Index(1))).await.unwrap();
-    assert_eq!(listing(&entries), "2@1: 3@1:c=1 4@1:a=2");
-    assert_eq!(entries.horizon(), Index(3));
-    replica.stop().await;
-}
-
-#[tokio::test]
-async fn a_slow_cursor_misses_no_tombstone() {
-    let site = Site::new();
-    let replica = hosted::Replica::start(node_config(&site, 1, &[1])).await.unwrap();
-    let mut cursor = replica.cursor();
-    append_committed(&replica, "a=1").await;
-    assert_eq!(next_of(&mut cursor).await, "1@1:a=1");
-
-    append_committed(&replica, "a").await;
-    assert_eq!(ends(replica.compact_by_key(without_delay(), Pairs)).await.unwrap().removed, 1);
-    assert_eq!(next_of(&mut cursor).await, "2@1:a");
-    assert_eq!(ends(replica.compact_by_key(without_delay(), Pairs)).await.unwrap().removed, 1);
-
-    append_committed(&replica, "b=1").await;
-    append_committed(&replica, "c=1").await;
-    assert_eq!(replica.compact(Index(4)).await, Ok(Index(4)));
-    assert_eq!(next_of(&mut cursor).await, "reset");
-    assert_eq!(next_of(&mut cursor).await, "4@1:c=1");
-}
-
-#[tokio::test]
-async fn a_cursor_starts_over_when_its_replica_copies_the_log_again() {
-    let site = Site::new();
-    let start =
-        async |id| hosted::Replica::start(node_config(&site, id, &[1, 2, 3])).await.unwrap();
-    let replicas = futures::future::join_all([1, 2, 3].map(start)).await;
-    let primary = &replicas[0];
-    let mut cursor = replicas[2].cursor();
-    append_committed(primary, "a=1").await;
-    assert_eq!(next_of(&mut cursor).await, "1@1:a=1");
-
-    ends(primary.set_replicas([1, 2].map(NodeId))).await.unwrap();
-    let refusal = ends(primary.remove_member(NodeId(2))).await.unwrap_err();
-    assert!(refusal.to_string().contains("add another one first"), "{refusal}");
-    append_committed(primary, "a,b=1").await;
-    ends(primary.compact_by_key(without_delay(), Pairs)).await.unwrap();
-
-    ends(primary.set_replicas([1, 2, 3].map(NodeId))).await.unwrap();
-    until(async || replicas[2].status().log.durable == Index(2)).await;
-    assert_eq!(next_of(&mut cursor).await, "reset");
-    assert_eq!(next_of(&mut cursor).await, "1@1: 2@1:b=1");
-}
-
-#[tokio::test]
-async fn a_panic_of_the_keying_reaches_the_caller() {
-    fn broken(_: &[u8]) -> Keyed<'_> {
-        panic!("no key");
-    }
-
-    let site = Site::new();
-    let replica = hosted::Replica::start(node_config(&site, 1, &[1])).await.unwrap();
-    append_committed(&replica, "a").await;
-    let handle = replica.clone();
-    let task = tokio::spawn(async move { handle.compact_by_key(without_delay(), broken).await });
-    assert!(ends(task).await.unwrap_err().is_panic());
-    assert_eq!(ends(replica.compact_by_key(without_delay(), Pairs)).await.unwrap().removed, 1);
-}
-
-async fn append_committed(replica: &hosted::Replica, text: &'static str) {
-    let index = ends(replica.append(text.into(), Copies::One)).await.unwrap().index;
-    until(async || replica.status().log.commit_index == index).await;
-}
-
-async fn next_of(cursor: &mut hosted::Cursor) -> String {
-    match ends(cursor.next()).await.unwrap() {
-        hosted::Update::Entries(entries) => listing(&entries),
-        hosted::Update::Reset => "reset".to_owned(),
-    }
-}
-
 /// The entries 2, 3 and 4 need one push each.
 fn history() -> [String; 5] {
     ["a=1", "x=*", "b=1,y=*", "z=*", "a,b"].map(|text| text.replace('*', &"7".repeat(900)))
@@ -524,10 +415,6 @@ fn compact_with(cluster: &mut Cluster, id: u64, policy: Compaction) {
     compaction.unwrap().run(&policy, 1, &mut Pairs).unwrap();
 }
 
-fn without_delay() -> Compaction {
-    Compaction { tombstone_age: Duration::ZERO, ..Compaction::default() }
-}
-
 /// Checks that the stored log and the deliveries both have the effect of the entry `text`.
 #[track_caller]
 fn assert_table(cluster: &Cluster, id: u64, text: &str) {
@@ -559,13 +446,4 @@ fn stored(cluster: &Cluster, id: u64) -> Entries {
 fn resets(cluster: &Cluster, id: u64) -> usize {
     let prefix = format!("n{id}: persist");
     cluster.trace.lines().filter(|it| it.starts_with(&prefix) && it.contains("reset to")).count()
-}
-
-fn listing(entries: &[Entry]) -> String {
-    let show = |it: &Entry| format!("{}:{}", it.position(), String::from_utf8_lossy(&it.data));
-    entries.iter().map(show).collect::<Vec<_>>().join(" ")
-}
-
-fn pairs(data: &[u8]) -> impl Iterator<Item = &str> {
-    str::from_utf8(data).unwrap().split_terminator(',')
 }

@@ -4,7 +4,6 @@ pub(crate) mod cluster;
 mod conformance;
 mod deletions;
 mod disks;
-mod hosted;
 mod layouts;
 mod limits;
 mod model;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate::replication::{Index, Replica, ReplicaConfig};
 use quorate_replication::Copies;
-use quorate_replication::hosted::{Index, Replica, ReplicaConfig};
 
 use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result, report, write_filler};
 use crate::arguments::Arguments;

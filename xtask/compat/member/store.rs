@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_replication::hosted::Store;
+use quorate::replication::Store;
 use quorate_replication::{Copies, leaderless};
 
 use crate::adapter::{Adapter, Contents, Result, report};

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
+use quorate::replication::simulated::Addresses;
 use quorate_core::{Instant, NodeId, Output, Protocol as _, Wire as _, WriteId};
 use quorate_fuzz::check_decoder;
 use quorate_replication::Copies;
-use quorate_replication::hosted::simulated::Addresses;
 use quorate_replication::leaderless::{
     Ballot, Config, Context, Message, Placement, Record, Scan, Store,
 };

@@ -10,10 +10,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use libfuzzer_sys::fuzz_target;
+use quorate::replication::simulated::{Packet, RolesRecord};
 use quorate_core::{Instant, NodeId, Output, Protocol as _, Storage as _, Wire as _};
 use quorate_fuzz::check_decoder;
 use quorate_replication::Copies;
-use quorate_replication::hosted::simulated::{Packet, RolesRecord};
 use quorate_replication::primary::{Config, Delivery, Index, LogStore, Message, Replica, Roles};
 use quorate_wal::{Memory, Preallocate, Wal};
 

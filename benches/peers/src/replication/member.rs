@@ -8,10 +8,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
+use quorate::replication::{self, Store};
 use quorate::{Node, NodeId, StateMachine};
 use quorate_consensus::raft::Role;
 use quorate_replication::Copies;
-use quorate_replication::hosted::{self, Store};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Builder;
 use tokio::task::spawn_blocking;

@@ -1,9 +1,9 @@
 //! Empty, old and full disks, and lost peers.
 
+use quorate::replication::Index;
 use quorate_crdt::OrSet;
 use quorate_host::{Bytes, Certainty as _, NodeId};
 use quorate_replication::Copies;
-use quorate_replication::hosted::Index;
 use quorate_replication::leaderless::Refused;
 use quorate_transactions::saga::{SagaId, Sagas, StepError};
 

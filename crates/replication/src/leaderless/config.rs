@@ -75,8 +75,9 @@ pub struct Config {
     /// deleted value reappears if its deletion was lost here and the peers have dropped the
     /// tombstone. Starting with an empty log avoids that risk. Default: `false`.
     pub has_lost_records: bool,
-    /// The key in which a hosted store agrees on its layouts. No size limit applies to it.
-    pub(crate) reserved_key: Option<&'static [u8]>,
+    /// The key in which the nodes agree on their layouts, if the driver does that. No size limit
+    /// applies to it, and a complete replica then adopts layouts only from members. Default: none.
+    pub reserved_key: Option<&'static [u8]>,
 }
 
 impl Config {
@@ -103,7 +104,12 @@ impl Config {
         }
     }
 
-    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+    /// Checks the settings, as a start does.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] names the first invalid one.
+    pub fn check(&self) -> Result<(), ConfigError> {
         let require = |holds: bool, key, rule| {
             if holds { Ok(()) } else { Err(ConfigError::Invalid { key, rule }) }
         };
@@ -128,7 +134,12 @@ impl Config {
         self.replicas.iter().fold(0, |hash, id| SplitMix64::new(hash ^ id.0).next_u64())
     }
 
-    pub(crate) fn check_sizes(&self, key: &[u8], value: Option<&[u8]>) -> Result<(), Refused> {
+    /// Checks a key and its value against the limits.
+    ///
+    /// # Errors
+    ///
+    /// The refusal that a request would get.
+    pub fn check_sizes(&self, key: &[u8], value: Option<&[u8]>) -> Result<(), Refused> {
         if self.reserved_key == Some(key) {
             return Ok(());
         }

@@ -59,8 +59,8 @@ pub struct Layout {
     created: BTreeMap<Bytes, u64>,
     /// The version under which all members copied the last finished move, or 0.
     pub(super) last_finished_move: u64,
-    /// Opaque bytes that travel with the layout, for the addresses of a hosted store.
-    pub(crate) attachment: Bytes,
+    /// Opaque bytes that travel with the layout, such as the addresses of the members.
+    pub attachment: Bytes,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -296,7 +296,9 @@ impl Layout {
         LayoutId { version: self.version, digest: XxHash3_64::oneshot(&self.to_bytes()) }
     }
 
-    pub(crate) fn to_bytes(&self) -> Bytes {
+    /// Returns the binary form, which [`Wire::decode`] reads.
+    #[must_use]
+    pub fn to_bytes(&self) -> Bytes {
         let mut out = BytesMut::new();
         self.encode(&mut out);
         out.freeze()

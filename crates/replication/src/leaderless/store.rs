@@ -53,7 +53,8 @@ use crate::Copies;
 /// One replica of a key-value store without a leader. The [module](super) describes the protocol.
 ///
 /// Each request that is not refused at once ends with one [`Reply`]. Run the core with
-/// `quorate_transport::drive`, `Callers` and a `quorate_wal::RecordStore`, or take `hosted::Store`.
+/// `quorate_transport::drive`, `Callers` and a `quorate_wal::RecordStore`, or take
+/// `quorate::replication::Store`.
 ///
 /// Source: `DeCandia` et al., "Dynamo" (2007), section 4; Attiya, Bar-Noy and Dolev, "Sharing
 /// Memory Robustly in Message-Passing Systems" (1995).

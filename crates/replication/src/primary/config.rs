@@ -84,7 +84,12 @@ impl Config {
         }
     }
 
-    pub(crate) fn check(&self) -> Result<(), RestoreError> {
+    /// Checks the settings, as a start does.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError`] names the first rule that is broken.
+    pub fn check(&self) -> Result<(), RestoreError> {
         let rules = [
             (self.min_in_sync > 0, "min_in_sync > 0"),
             (!self.heartbeat_interval.is_zero(), "heartbeat_interval > 0"),

@@ -179,7 +179,11 @@ impl<D: Disk + 'static> LogStore<D> {
     }
 
     /// Like `open_for_mending`. `open` decides whether the store has a thread.
-    pub(crate) fn open_past_corruption(
+    ///
+    /// # Errors
+    ///
+    /// As for `open_for_mending`.
+    pub fn open_past_corruption(
         disk: impl Fn() -> io::Result<D>,
         mut config: Config,
         open: fn(D, Config) -> Result<Self, OpenError>,
@@ -321,14 +325,18 @@ impl<D: Disk + 'static> LogStore<D> {
         }
     }
 
-    #[cfg(feature = "hosted")]
-    pub(crate) fn wal(&self) -> &quorate_wal::Wal<D> {
+    /// Returns the log below the store, for backups. Do not write to it.
+    #[must_use]
+    pub fn wal(&self) -> &quorate_wal::Wal<D> {
         &self.shared.files.wal
     }
 
     /// Like [`read`](Self::read), on the thread of the store.
-    #[cfg(feature = "hosted")]
-    pub(crate) async fn read_async(
+    ///
+    /// # Errors
+    ///
+    /// As for `read`.
+    pub async fn read_async(
         &self,
         range: Range<Index>,
         max_bytes: usize,

@@ -286,13 +286,14 @@ impl Replica {
     }
 
     /// Returns the id of the log in the roles, or the stored one before the first assignment.
-    #[cfg(feature = "hosted")]
-    pub(crate) fn log_id(&self) -> u64 {
+    #[must_use]
+    pub fn log_id(&self) -> u64 {
         self.roles().map_or(self.local.log.outline.log_id, |roles| roles.log_id)
     }
 
-    #[cfg(feature = "hosted")]
-    pub(crate) fn has_overdue_proposal(&self) -> bool {
+    /// Returns whether the authority has left a proposal of new roles unanswered for too long.
+    #[must_use]
+    pub fn has_overdue_proposal(&self) -> bool {
         self.local.overdue_proposal().is_some()
     }
 

@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate::host::Config;
+use quorate::replication::Replica;
 use quorate_replication::Copies;
-use quorate_replication::hosted::{Config, Replica};
 use quorate_replication::primary::{self, Index};
 use quorate_systems::Failure;
 use quorate_transport::Tokio;

@@ -89,8 +89,8 @@ impl Store {
     }
 
     /// Returns the last accepted value in the local copy of `key`, which may not be chosen.
-    #[cfg(feature = "hosted")]
-    pub(crate) fn peek_accepted(&self, key: &[u8]) -> Option<Bytes> {
+    #[must_use]
+    pub fn peek_accepted(&self, key: &[u8]) -> Option<Bytes> {
         Some(Register::of(&self.peek(key)).ok()?.accepted?.value)
     }
 

@@ -81,8 +81,8 @@ impl<D: Disk + 'static> KeyCompaction<D> {
         Ok(total)
     }
 
-    #[cfg(feature = "hosted")]
-    pub(crate) fn keep_tombstones_after(&mut self, index: Index) {
+    /// Keeps the tombstones after `index`, because a reader has not seen them yet.
+    pub fn keep_tombstones_after(&mut self, index: Index) {
         self.bounds.max_horizon = self.bounds.max_horizon.min(index);
     }
 

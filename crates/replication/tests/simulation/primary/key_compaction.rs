@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate::replication::simulated::{Combined, Packet, Stores};
 use quorate_core::{NodeId, SplitMix64};
 use quorate_harness::campaign;
 use quorate_replication::Copies;
-use quorate_replication::hosted::simulated::{Combined, Packet, Stores};
 use quorate_replication::primary::{Answer, AppendError, Delivery, Entry, Index, Position, Role};
 use quorate_sim::{
     Badge, Boot, Done, Family, Faults, Invoked, Law, Node, Nodes, OpId, Refused, Suite, System,
@@ -17,7 +17,8 @@ use quorate_wal::Compaction;
 use super::subdirectory::Subdirectory;
 use super::system::{Operation, Replicas, Scenario};
 use super::{SEEDS, WITHIN, damage_only_the_victim};
-use crate::key_compaction::{Pairs, Table, apply, table_of};
+use crate::key_compaction::{Table, apply, table_of};
+use crate::pairs::Pairs;
 
 #[test]
 fn compacted_logs_keep_their_table_in_every_failover() {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_replication::hosted::simulated::Packet;
+use quorate::replication::simulated::Packet;
 use quorate_replication::primary::{Delivery, Entry, Index, Position, Role, Roles};
 use quorate_replication::{Bytes, Copies, Generation, NodeId};
 use quorate_sim::{Law, Node, Nodes, World};

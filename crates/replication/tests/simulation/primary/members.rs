@@ -5,14 +5,12 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate::replication::simulated::{Change, Combined, Packet, Roster, Setup, Stores, Write};
 use quorate_core::{
     Bytes, BytesMut, NodeId, Output, Protocol as _, SplitMix64, Storage as _, Wire as _,
 };
 use quorate_harness::campaign;
 use quorate_replication::Copies;
-use quorate_replication::hosted::simulated::{
-    Change, Combined, Packet, Roster, Setup, Stores, Write,
-};
 use quorate_replication::primary::{
     AppendError, Config, Delivery, Index, LogStore, Replica, Role, Roles,
 };

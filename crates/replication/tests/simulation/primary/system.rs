@@ -5,10 +5,10 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
+use quorate::replication::simulated::{Combined, Packet, Stores, Write};
 use quorate_consensus::{Majority, paxos};
 use quorate_core::{BytesMut, NodeId, SplitMix64, Storage as _, Wire as _};
 use quorate_replication::Copies;
-use quorate_replication::hosted::simulated::{Combined, Packet, Stores, Write};
 use quorate_replication::primary::{
     AppendError, Config, Delivery, Entry, Index, LogStore, Position, Problem, Replica, Role, Roles,
     Step,
