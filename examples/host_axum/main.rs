@@ -14,10 +14,10 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::serve::ListenerExt as _;
 use quorate::crdt::Replicated;
+use quorate::transactions::Participant;
 use quorate::{Host, HostConfig, Node, NodeId};
 use quorate_crdt::OrSet;
 use quorate_membership::Cluster;
-use quorate_transactions::hosted::Participant;
 use tokio::net::TcpListener;
 
 use crate::state::{Account, Poll};

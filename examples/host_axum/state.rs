@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate::StateMachine;
-use quorate_transactions::hosted::Resource;
+use quorate::transactions::Resource;
 use serde::{Deserialize, Serialize};
 
 /// How many votes each name has. All nodes have the same poll.

@@ -7,9 +7,11 @@
 
 use std::time::Duration;
 
+use quorate::NodeId;
+use quorate::host::Config;
+use quorate::transactions::{Participant, Resource};
 use quorate_harness::{Ports, Process};
 use quorate_transactions::Certainty as _;
-use quorate_transactions::hosted::{Config, NodeId, Participant, Resource};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 

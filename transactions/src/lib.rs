@@ -18,10 +18,10 @@
 
 mod barrier;
 mod fingerprint;
-#[cfg(feature = "hosted")]
-pub mod hosted;
 mod isolation;
 mod journal;
+#[cfg(feature = "ledger")]
+pub mod ledger;
 pub mod lock;
 pub mod mvcc;
 pub mod percolator;

@@ -79,17 +79,17 @@
 //!
 //! **Never start a core on a log from a backup.** It cannot tell that records are missing at the
 //! end, and may abort a committed transaction. Start it with an empty log instead. Only the peers
-//! of a `hosted::Participant` detect such a rollback.
+//! of a `quorate::transactions::Participant` detect such a rollback.
 
 mod config;
 mod coordinator;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "ledger")]
 mod inspect;
 mod links;
 mod log;
 mod lost_log;
 mod participant;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "ledger")]
 pub(crate) mod salvage;
 mod wire;
 
@@ -515,6 +515,15 @@ impl fmt::Display for Delivery {
             }
             Self::Decided { id, decision } => write!(f, "Decided {decision} transaction={id}"),
         }
+    }
+}
+
+impl Event {
+    /// Returns the transaction that the event is about.
+    #[must_use]
+    pub const fn transaction(&self) -> TransactionId {
+        let (Self::Mixed(id, _) | Self::Orphaned { id, .. } | Self::LostVote { id, .. }) = self;
+        *id
     }
 }
 

@@ -5,7 +5,6 @@
 mod cluster;
 mod conformance;
 mod exhaustive;
-mod hosted;
 mod lock;
 mod mvcc;
 mod percolator;

@@ -9,11 +9,11 @@ use futures::future::join_all;
 use quorate::consensus::Register;
 use quorate::crdt::{Replicated, Value};
 use quorate::replication::{Index, Replica, Store};
+use quorate::transactions::{Participant, Resource};
 use quorate::{Host, HostConfig, Node, NodeId};
 use quorate_crdt::OrSet;
 use quorate_harness::wait_async::until;
 use quorate_replication::Copies;
-use quorate_transactions::hosted::{Participant, Resource};
 use serde::{Deserialize, Serialize};
 
 use crate::site::{Site, Words};

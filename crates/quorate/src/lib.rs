@@ -37,6 +37,8 @@ mod server;
 pub mod simulated;
 mod state;
 pub mod store;
+#[cfg(feature = "transactions")]
+pub mod transactions;
 #[doc(hidden)]
 pub mod values;
 

@@ -44,6 +44,8 @@ mod snapshots;
 mod tagged;
 #[cfg(feature = "tls")]
 mod tls;
+#[cfg(feature = "transactions")]
+mod transactions;
 mod unread;
 mod upgrades;
 mod values;

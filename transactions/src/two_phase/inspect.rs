@@ -1,4 +1,4 @@
-//! The private parts that the module `hosted` needs.
+//! The private parts that the module `ledger` needs.
 
 use super::log::RECORD_BYTES;
 use super::wire::{Body, Message};

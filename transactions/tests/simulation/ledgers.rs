@@ -1,4 +1,4 @@
-//! The cores of the module `hosted`, with snapshots of several parts after every few records.
+//! The cores of the module `ledger`, with snapshots of several parts after every few records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -12,7 +12,7 @@ use quorate_sim::{
     System, World,
 };
 use quorate_transactions::TransactionId;
-use quorate_transactions::hosted::{Ended, Ledger, Resource};
+use quorate_transactions::ledger::{Ended, Ledger, Resource};
 use quorate_transactions::two_phase::{Config, TwoPhaseCommit};
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! `Participant`. Each write is a transaction that changes the tables of all nodes.
 
 use quorate::NodeId;
-use quorate_transactions::hosted::{Participant, Resource};
+use quorate::transactions::{Participant, Resource};
 
 use crate::adapter::{Adapter, Contents, Result, report};
 use crate::arguments::Arguments;

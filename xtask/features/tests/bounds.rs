@@ -2,9 +2,9 @@
 #![expect(dead_code, reason = "the functions only have to compile")]
 
 use quorate::consensus::Register;
+use quorate::transactions::{Participant, Resource};
 use quorate_consensus::{UpdateQueue, UpdateSender};
 use quorate_membership::Cluster;
-use quorate_transactions::hosted::{Participant, Resource};
 use quorate_transactions::saga::Sagas;
 use quorate_wal::{NodeId, Wal};
 
@@ -60,7 +60,7 @@ fn errors_of_membership() {
 fn errors_of_transactions() {
     is_error::<quorate_transactions::Conflict>();
     is_error::<quorate_transactions::DecodeError>();
-    is_error::<quorate_transactions::hosted::TransactError>();
+    is_error::<quorate::transactions::TransactError>();
     is_error::<quorate_transactions::lock::AcquireError>();
     is_error::<quorate_transactions::lock::PrepareError>();
     is_error::<quorate_transactions::percolator::Error>();

@@ -10,6 +10,7 @@ use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use quorate::consensus::Register;
 use quorate::crdt::Replicated;
+use quorate::transactions::{Participant, Resource};
 use quorate::{ClientConfig, Node, NodeId, Query, RequestKey, StateMachine};
 use quorate_coordination::WorkQueue;
 use quorate_crdt::OrSet;
@@ -17,7 +18,6 @@ use quorate_harness::Ports;
 use quorate_host::{Host, HostConfig};
 use quorate_redb::Redb;
 use quorate_shards::{Layout, Shards};
-use quorate_transactions::hosted::{Participant, Resource};
 use quorate_transactions::workflow::{Failed, Functions, Saga, Step, StepError, Workflows};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use quorate_core::{Instant, NodeId, Output, Protocol as _, Wire as _};
 use quorate_fuzz::check_decoder;
-use quorate_transactions::hosted::{Ledger, Record, Resource};
+use quorate_transactions::ledger::{Ledger, Record, Resource};
 use quorate_transactions::two_phase::Config;
 use serde::{Deserialize, Serialize};
 

@@ -130,7 +130,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("crates/sim/src/maelstrom/message.rs", "sim_maelstrom"),
     ("crates/sim/src/plan/json.rs", "sim_plan"),
     ("crates/sim/src/recording/read.rs", "sim_recording"),
-    ("transactions/src/hosted/record.rs", "transactions_ledger"),
+    ("transactions/src/ledger/record.rs", "transactions_ledger"),
     ("transactions/src/percolator/message.rs", "transactions_percolator"),
     ("transactions/src/percolator/row.rs", "transactions_percolator"),
     ("transactions/src/percolator/shard/record.rs", "transactions_percolator"),

@@ -3,9 +3,9 @@
 use futures::future::join_all;
 use quorate::consensus::Register;
 use quorate::crdt::{Element, Replicated};
+use quorate::transactions::{Participant, Resource};
 use quorate_crdt::OrSet;
 use quorate_host::{Certainty as _, Host, HostConfig, NodeId, RequestError};
-use quorate_transactions::hosted::{Participant, Resource};
 use serde::{Deserialize, Serialize};
 
 use super::assert_has;

@@ -2,10 +2,10 @@
 
 use quorate::consensus::Register;
 use quorate::crdt::Replicated;
+use quorate::transactions::{Participant, Resource};
 use quorate::{Node, StateMachine};
 use quorate_crdt::OrSet;
 use quorate_host::{BoxError, Host, NodeId};
-use quorate_transactions::hosted::{Participant, Resource};
 use serde::{Deserialize, Serialize};
 
 use super::ledger::Write;

@@ -4,10 +4,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The data of one node, which transactions change. It is in memory, and its
-/// [`Participant`](super::Participant) keeps it durable. A new directory begins with the default.
+/// `Participant` or [`Ledger`](super::Ledger) keeps it durable. A new directory begins with the
+/// default.
 ///
 /// Both types may gain variants, and fields with `#[serde(default)]`. A node votes no for work that
-/// it cannot read. If its [program](super::Config::program) differs, the coordinator asks it first,
+/// it cannot read. If its version differs, the coordinator asks it first,
 /// and refuses the transaction with the name of the field.
 ///
 /// # Examples
@@ -17,7 +18,7 @@ use serde::de::DeserializeOwned;
 /// ```
 /// use std::collections::BTreeSet;
 ///
-/// use quorate_transactions::hosted::Resource;
+/// use quorate_transactions::ledger::Resource;
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Default, Deserialize, Serialize)]
@@ -44,7 +45,7 @@ pub trait Resource: Default + Serialize + DeserializeOwned + Send + 'static {
     /// Raise this number when [`commit`](Self::commit) gets another effect for existing work. A
     /// node then refuses to start if it would repeat commits of another version, or keep its
     /// promises. Before such an upgrade, let all transactions end, and call
-    /// [`stop`](super::Participant::stop).
+    /// `stop`.
     const VERSION: u64 = 0;
 
     /// Votes: returns whether this node promises to commit `work`. A panic counts as `false`.

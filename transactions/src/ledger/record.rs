@@ -18,10 +18,22 @@ use crate::two_phase;
 /// `quorate-codec`. No record of the bare protocol begins with these bytes.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub enum Record {
+    /// A record of two-phase commit.
     Protocol(two_phase::Record),
-    Snapshot { version: u64, commits: u64, part: u64, parts: u64, data: Bytes },
+    /// A part of a snapshot.
+    Snapshot {
+        /// The [`VERSION`](super::Resource::VERSION) of the resource.
+        version: u64,
+        /// The number of commits that the snapshot includes.
+        commits: u64,
+        /// The number of this part.
+        part: u64,
+        /// The number of parts.
+        parts: u64,
+        /// The bytes of this part.
+        data: Bytes,
+    },
 }
 
 impl Wire for Record {

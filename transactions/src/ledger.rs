@@ -1,6 +1,17 @@
-//! Two-phase commit together with its resource, as one core without I/O.
+//! Two-phase commit together with its data, as one core without I/O.
 //!
-//! Source: see [`two_phase`](crate::two_phase). The log is a redo log with snapshots.
+//! A [`Ledger`] is the core of `quorate::transactions::Participant`, which adds a directory and
+//! TCP. Use it directly with your own transport and storage.
+//!
+//! Source: see [`two_phase`]. The log is a redo log with snapshots.
+
+mod error;
+mod promises;
+mod record;
+mod resource;
+mod salvage;
+mod snapshots;
+mod tally;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -11,15 +22,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use quorate_codec::{DecodeError, EncodeError};
 use quorate_core::{Deadlines, FetchId, Instant, NodeId, Output, OutputOf, Protocol, WriteId};
-use quorate_host::BoxError;
 
-use super::promises::Promises;
-use super::salvage::{Salvaged, salvage};
-use super::snapshots::{self, Replayed, Snapshots};
-use super::tally::Tally;
-use super::{Record, Resource, TransactError};
+use self::promises::Promises;
+use self::salvage::{Salvaged, salvage};
+use self::snapshots::{Replayed, Snapshots};
+use self::tally::Tally;
 use crate::two_phase::{self, CommitError, Config, ConfigError, Delivery, Event, Message};
+use crate::xa::BoxError;
 use crate::{Decision, TransactionId, TwoPhaseCommit, Vote};
+
+pub use self::error::TransactError;
+pub use self::record::Record;
+pub use self::resource::Resource;
 
 /// Votes and commits for a resource, and writes its snapshots into the log of the protocol.
 ///
@@ -28,7 +42,6 @@ use crate::{Decision, TransactionId, TwoPhaseCommit, Vote};
 /// - The resource has exactly the first `commits` commits of this participant.
 /// - A snapshot is in the log before the checkpoint that lets the protocol drop its commits.
 /// - The protocol has no waiting outputs between two calls, so no delivery is outdated.
-#[doc(hidden)]
 pub struct Ledger<R: Resource> {
     protocol: TwoPhaseCommit,
     config: Config,
@@ -54,36 +67,50 @@ pub struct Ledger<R: Resource> {
 
 /// The end of a transaction that this run has begun.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(hidden)]
 pub struct Ended {
+    /// The id that [`Ledger::begin`] has returned.
     pub id: TransactionId,
+    /// `Ok` if the transaction is committed.
     pub outcome: Result<(), TransactError>,
 }
 
 /// A report for the operator.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub enum Notice {
     /// A transaction needs a decision or a repair.
     Incident(Event),
     /// The node has voted no, because the types or the code of the resource have a fault.
     Problem(String),
     /// The number of promises whose decision is overdue has changed.
-    Overdue { count: usize },
+    Overdue {
+        /// The new number.
+        count: usize,
+    },
     /// The node has tried to write a snapshot.
-    Snapshot { error: Option<String> },
+    Snapshot {
+        /// The cause, if that has failed.
+        error: Option<String>,
+    },
 }
 
-#[doc(hidden)]
 impl<R: Resource> Ledger<R> {
     /// Restores the resource and the protocol from `log`.
+    ///
+    /// # Errors
+    ///
+    /// If `config` is invalid, a record is missing or unreadable, or the log has unfinished work of
+    /// another [`Resource::VERSION`].
     pub fn new(config: Config, log: Vec<Record>, now: Instant) -> Result<Self, BoxError> {
         Self::restore(config, snapshots::replay(log), Vec::new(), now)
     }
 
     /// Like `new`, for a log that may lack any records. Also returns the numbers of the commits
     /// that are known to be missing in the resource.
+    ///
+    /// # Errors
+    ///
+    /// As for [`new`](Self::new), except that records may be missing.
     pub fn salvage(
         config: Config,
         log: Vec<Record>,
@@ -166,7 +193,11 @@ impl<R: Resource> Ledger<R> {
         Ok(ledger)
     }
 
-    /// Begins a transaction, whose end is delivered.
+    /// Begins a transaction, whose end is delivered. `work` has the format of `quorate-codec`.
+    ///
+    /// # Errors
+    ///
+    /// See [`TwoPhaseCommit::commit`].
     pub fn begin(
         &mut self,
         now: Instant,
@@ -186,6 +217,7 @@ impl<R: Resource> Ledger<R> {
         result
     }
 
+    /// Returns the resource, with all commits so far.
     pub const fn resource(&self) -> &R {
         &self.resource
     }
@@ -209,7 +241,7 @@ impl<R: Resource> Ledger<R> {
     }
 
     /// Writes a snapshot if a start would otherwise repeat commits.
-    pub(super) fn prepare_stop(&mut self) {
+    pub fn prepare_stop(&mut self) {
         if self.last_commit.is_some() {
             self.checkpoint();
         }

@@ -4,11 +4,11 @@ use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_core::NodeId;
-use quorate_host::BoxError;
 
 use super::Resource;
 use super::snapshots::{Replayed, Snapshot};
 use crate::two_phase::{self, salvage::Remains};
+use crate::xa::BoxError;
 
 #[derive(Default)]
 pub(super) struct Salvaged {

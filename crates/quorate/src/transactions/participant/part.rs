@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_host::PartStatus;
 use quorate_host::internal::{Family, Kind, Members, Value, gauge};
+use quorate_host::{Config, Host, NodeId, PartStatus, RequestError, StartError};
+use quorate_transactions::ledger::{Ledger, Resource};
+use quorate_transactions::two_phase;
 
 use super::{Participant, Waiting};
-use crate::hosted::{Config, Host, Ledger, NodeId, RequestError, Resource, StartError};
-use crate::two_phase;
 
 impl<R: Resource> Participant<R> {
     /// Starts a node as the part `name` of `host`. Its peers are all hosts, including later ones.

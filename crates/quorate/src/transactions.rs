@@ -1,5 +1,7 @@
-//! A ready-to-run node of two-phase commit, with its own directory and TCP port. Implement
-//! [`Resource`] for the data of a node, and start a [`Participant`].
+//! [`Participant`], a node of two-phase commit, and all of `quorate-transactions`.
+//!
+//! Implement [`Resource`] for the data of a node, and start a `Participant`. For sagas on a
+//! [`Host`](crate::Host), call [`Workflows::on`](workflow::Workflows::on).
 //!
 //! # Examples
 //!
@@ -7,7 +9,9 @@
 //! in the middle of their transfers.
 //!
 //! ```rust,no_run
-//! use quorate_transactions::hosted::{Config, NodeId, Participant, Resource};
+//! use quorate::NodeId;
+//! use quorate::host::Config;
+//! use quorate::transactions::{Participant, Resource};
 //! use serde::{Deserialize, Serialize};
 //!
 //! /// Each node has one account, which may be overdrawn by 100.
@@ -51,27 +55,10 @@
 //! }
 //! ```
 
-mod error;
-mod ledger;
 mod participant;
-mod promises;
-mod record;
-mod resource;
-mod salvage;
-mod snapshots;
-mod tally;
 
-pub use quorate_host::{
-    Config, Host, HostConfig, NodeId, RequestError, StartError, Status, StopError,
-};
-#[cfg(feature = "tls")]
-pub use quorate_host::{TlsConfig, TlsStage};
+pub use quorate_transactions::ledger::{Resource, TransactError};
+#[doc(no_inline)]
+pub use quorate_transactions::*;
 
-pub use self::error::TransactError;
-// For the simulation and the fuzzer.
-#[doc(hidden)]
-pub use self::ledger::{Ended, Ledger, Notice};
 pub use self::participant::Participant;
-#[doc(hidden)]
-pub use self::record::Record;
-pub use self::resource::Resource;

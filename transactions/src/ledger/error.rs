@@ -1,7 +1,6 @@
 //! The errors of transactions.
 
-use quorate_core::{Certainty, NodeId};
-use quorate_host::RequestError;
+use quorate_core::{Certainty, NodeId, RequestError};
 use thiserror::Error;
 
 /// Why a transaction is not known to be committed.

@@ -9,21 +9,20 @@ use std::sync::Arc;
 
 use quorate_codec::node::{is_changed_in_echo, try_value};
 use quorate_host::internal::Verdict;
-use quorate_host::{Application, Caller, Environment, OnRollback, Running};
-
-use super::{
-    Config, Ended, Ledger, NodeId, Notice, RequestError, Resource, StartError, Status, StopError,
-    TransactError,
+use quorate_host::{
+    Application, Caller, Config, Environment, NodeId, OnRollback, RequestError, Running,
+    StartError, Status, StopError,
 };
-use crate::two_phase::{self, CommitError, Event};
-use crate::{Decision, TransactionId};
+use quorate_transactions::ledger::{Ended, Ledger, Notice, Resource, TransactError};
+use quorate_transactions::two_phase::{self, CommitError, Event};
+use quorate_transactions::{Decision, TransactionId};
 
 /// One node of two-phase commit, with its [`Resource`]. It also coordinates the transactions that
-/// begin at this node. Cheap to clone. The [module](crate::hosted) has an example.
+/// begin at this node. Cheap to clone. The [module](super) has an example.
 ///
 /// The resource is kept in memory. Its snapshots are written to the log, and the node pauses while
-/// it encodes one. For data in a database, use [`xa`](crate::xa) or the
-/// [core](crate::TwoPhaseCommit).
+/// it encodes one. For data in a database, use [`xa`](quorate_transactions::xa) or the
+/// [core](quorate_transactions::TwoPhaseCommit).
 ///
 /// The resource is not replicated, so a node that loses its directory starts over with the default
 /// value. Its peers reject it until it starts with [`Config::accept_lost_records`], but it accepts
@@ -203,8 +202,8 @@ impl<R: Resource> Participant<R> {
     }
 
     /// Decides a transaction whose coordinator is gone for good. This can break atomicity: see
-    /// [`TwoPhaseCommit::resolve`](crate::TwoPhaseCommit::resolve). The decision is durable and
-    /// applied once the transaction has left [`in_doubt`](Self::in_doubt).
+    /// [`TwoPhaseCommit::resolve`](quorate_transactions::TwoPhaseCommit::resolve). The decision is
+    /// durable and applied once the transaction has left [`in_doubt`](Self::in_doubt).
     ///
     /// # Errors
     ///
@@ -217,8 +216,8 @@ impl<R: Resource> Participant<R> {
     }
 
     /// Ends an incident after its resolution or repair: see
-    /// [`TwoPhaseCommit::forget`](crate::TwoPhaseCommit::forget). Call it at the participant first,
-    /// and then at the coordinator.
+    /// [`TwoPhaseCommit::forget`](quorate_transactions::TwoPhaseCommit::forget). Call it at the
+    /// participant first, and then at the coordinator.
     ///
     /// # Errors
     ///
@@ -319,15 +318,13 @@ impl<R: Resource> Application<Ledger<R>> for Waiting {
                     .set_warning("snapshot", error.as_ref().map(|_| notice.to_string()));
             }
             Notice::Incident(event) => {
-                let id = match event {
-                    Event::Mixed(id, _) => id,
-                    Event::Orphaned { id, .. } | Event::LostVote { id, .. } => id,
-                };
+                let id = event.transaction();
                 if self.incidents.len() < INCIDENTS_MAX || self.incidents.contains_key(&id) {
                     self.incidents.insert(id, event);
                 }
                 self.report_incidents();
             }
+            _ => self.environment.set_warning("ledger", Some(notice.to_string())),
         }
     }
 

@@ -4,17 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate::host::StartError;
+use quorate::transactions::{Participant, Resource, TransactError};
 use quorate_core::{Instant, Output, Protocol as _, Wire as _};
 use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};
-use quorate_transactions::hosted::{
-    self, Ledger, Participant, Record, Resource, StartError, TransactError,
-};
+use quorate_transactions::ledger::{Ledger, Record};
 use quorate_transactions::two_phase::{Config, Event};
 use quorate_transactions::{Bytes, Certainty as _, Decision, NodeId};
 use serde::{Deserialize, Serialize};
-
-use crate::cluster::{decode, encode};
 
 /// The default is `FIRST`.
 #[derive(Deserialize, Serialize)]
@@ -424,7 +422,19 @@ async fn the_directory_keeps_the_name_of_its_protocol() {
 }
 
 /// Returns the settings of the node `id`, whose peers are `among`.
-fn node_config(site: &Site, id: u64, among: &[u64]) -> hosted::Config {
+fn node_config(site: &Site, id: u64, among: &[u64]) -> quorate::host::Config {
     let peers = among.iter().map(|peer| (NodeId(*peer), site.address(*peer)));
-    hosted::Config::new(NodeId(id), site.directory(id), peers)
+    quorate::host::Config::new(NodeId(id), site.directory(id), peers)
+}
+
+fn encode(value: &impl quorate_core::Wire) -> Bytes {
+    let mut out = bytes::BytesMut::new();
+    value.encode(&mut out);
+    out.freeze()
+}
+
+fn decode<T: quorate_core::Wire>(mut bytes: Bytes) -> T {
+    let value = T::decode(&mut bytes).expect("the value was encoded");
+    assert!(bytes.is_empty(), "{} bytes are left", bytes.len());
+    value
 }
