@@ -4,7 +4,8 @@
 mod settings;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use quorate_coordination::{Config, ConsistentCore, NodeId};
+use quorate::coordination::ConsistentCore;
+use quorate::{Config, NodeId};
 use tokio::runtime::Runtime;
 
 fn member(c: &mut Criterion) {

@@ -22,7 +22,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_coordination::{Config, ConsistentCore, Keys, NodeId, Txn};
+use quorate::coordination::{ConsistentCore, Keys, Txn};
+use quorate::{Config, NodeId};
 use quorate_core::SplitMix64;
 use tempfile::TempDir;
 use tokio::time::Instant;

@@ -10,8 +10,8 @@
 use std::error::Error;
 use std::time::Duration;
 
+use quorate::coordination::{Due, Expiry, Leases};
 use quorate::{Config, Node, NodeId, StateMachine};
-use quorate_coordination::{Due, Expiry, Leases};
 use quorate_harness::Ports;
 use serde::{Deserialize, Serialize};
 

@@ -19,8 +19,9 @@ use std::time::Duration;
 
 use members::{Input, Members, Result, this_member};
 use parking_lot::Mutex;
+use quorate::Config;
+use quorate::coordination::{ConsistentCore, Txn};
 use quorate_clocks::{Generation, GenerationClock, Seen};
-use quorate_coordination::{Config, ConsistentCore, Txn};
 use quorate_harness::Signal;
 use quorate_transport::Tokio;
 use quorate_transport::rpc::{Client, Request, Server};

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::io;
 use std::path::Path;
 
-use quorate_coordination::{Config, NodeId};
+use quorate::{Config, NodeId};
 use quorate_harness::{Ports, Process, follow_parent};
 use tempfile::TempDir;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};

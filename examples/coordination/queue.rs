@@ -13,7 +13,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_coordination::{ClientConfig, Config, NodeId, Received, WorkQueue};
+use quorate::coordination::{Received, WorkQueue};
+use quorate::{ClientConfig, Config, NodeId};
 use quorate_harness::{Process, follow_parent};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};

@@ -15,7 +15,7 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use members::{Members, Result, this_member};
-use quorate_coordination::{ConsistentCore, Keys, Lease};
+use quorate::coordination::{ConsistentCore, Keys, Lease};
 
 #[tokio::main]
 async fn main() -> Result {

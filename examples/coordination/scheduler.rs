@@ -13,7 +13,7 @@ mod members;
 use std::time::{Duration, UNIX_EPOCH};
 
 use members::{Members, Result, this_member};
-use quorate_coordination::{ConsistentCore, Keys, Revision, Txn};
+use quorate::coordination::{ConsistentCore, Keys, Revision, Txn};
 use tokio::time::{Instant, sleep};
 
 #[tokio::main]

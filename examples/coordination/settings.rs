@@ -15,7 +15,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use members::{Input, Members, Result, this_member};
-use quorate_coordination::{ConsistentCore, Keys, Revision};
+use quorate::coordination::{ConsistentCore, Keys, Revision};
 
 #[tokio::main]
 async fn main() -> Result {

@@ -225,9 +225,9 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         name: "coordination",
-        package: "quorate-coordination",
-        dir: "crates/coordination",
-        filter: "",
+        package: "quorate",
+        dir: "crates/quorate",
+        filter: "coordination::",
         seeds: 40,
     },
     Family { name: "crdt", package: "quorate-crdt", dir: "crdt", filter: "", seeds: 50 },

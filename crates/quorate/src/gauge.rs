@@ -1,4 +1,4 @@
-//! Metrics of a state. For `quorate-coordination`, and no part of the API.
+//! Metrics of a state. For `quorate::coordination`, and no part of the API.
 
 /// A metric with one label.
 #[derive(Clone, Debug)]

@@ -20,6 +20,8 @@ mod config;
 mod conformance;
 #[cfg(feature = "consensus")]
 pub mod consensus;
+#[cfg(feature = "coordination")]
+pub mod coordination;
 #[cfg(feature = "crdt")]
 pub mod crdt;
 mod error;

@@ -1,4 +1,4 @@
-//! Users' values in the stored form of a node. For `quorate-coordination` and `quorate-testing`,
+//! Users' values in the stored form of a node. For `quorate::coordination` and `quorate-testing`,
 //! and no part of the API. Each error names a field, and quotes no value.
 
 use bytes::Bytes;

@@ -7,6 +7,8 @@ mod cluster;
 mod conformance;
 #[cfg(feature = "consensus")]
 mod consensus;
+#[cfg(feature = "coordination")]
+mod coordination;
 mod corruption;
 #[cfg(feature = "crdt")]
 mod crdt;

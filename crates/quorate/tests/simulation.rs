@@ -2,6 +2,8 @@
 
 mod claims;
 mod cluster;
+#[cfg(feature = "coordination")]
+mod coordination;
 mod directory;
 mod hurry;
 mod list;

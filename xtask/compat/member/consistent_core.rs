@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use quorate_coordination::{Compare, ConsistentCore, Txn};
+use quorate::coordination::{Compare, ConsistentCore, Txn};
 
 use crate::adapter::{Adapter, Contents, FILLER_BYTES, FILLER_KEY, Result};
 use crate::arguments::Arguments;
@@ -32,7 +32,7 @@ impl Adapter for Keys {
 
     async fn contents(&self) -> Result<Contents> {
         let mut contents = Contents::new();
-        for found in self.core.list(quorate_coordination::Keys::all()).await? {
+        for found in self.core.list(quorate::coordination::Keys::all()).await? {
             let description = format!(
                 "{} version {} created at {} changed at {}",
                 found.value.escape_ascii(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_coordination::{QueueLimits, Received, WorkQueue};
+use quorate::coordination::{QueueLimits, Received, WorkQueue};
 use tokio::task::JoinSet;
 
 use crate::adapter::{Adapter, Contents, Result, write_filler};

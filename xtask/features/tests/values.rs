@@ -37,9 +37,9 @@ proptest! {
         check_id(from_json::<primary::Position>(&json!({"index": a, "generation": b}))?);
         check_id(quorate_transport::ChannelId(a));
         check_id(quorate::ClusterId(a));
-        check_id(quorate_coordination::LeaseId(a));
-        check_id(quorate_coordination::JobId(a));
-        check_id(quorate_coordination::WatchId(a));
+        check_id(quorate::coordination::LeaseId(a));
+        check_id(quorate::coordination::JobId(a));
+        check_id(quorate::coordination::WatchId(a));
     }
 
     #[test]

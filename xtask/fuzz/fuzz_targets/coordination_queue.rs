@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use libfuzzer_sys::fuzz_target;
-use quorate_coordination::quorate::values::{decode_value, encode_value};
-use quorate_coordination::quorate::{StateMachine as _, assert_deterministic};
-use quorate_coordination::{JobId, QueueAction, QueueCommand, QueueLimits, QueueStore};
+use quorate::coordination::{JobId, QueueAction, QueueCommand, QueueLimits, QueueStore};
+use quorate::values::{decode_value, encode_value};
+use quorate::{StateMachine as _, assert_deterministic};
 
 fuzz_target!(|input: &[u8]| {
     _ = decode_value::<BTreeMap<String, Vec<Option<u64>>>>(input);

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use quorate_coordination::{Command, Compare, Keys, LeaseId, Revision, Store, Txn};
+use quorate::coordination::{Command, Compare, Keys, LeaseId, Revision, Store, Txn};
 
 fuzz_target!(|input: &[u8]| {
     // Nested transactions recurse once for each few bytes.
     let mut input = Input(input[..input.len().min(1024)].iter());
     let commands = std::iter::from_fn(|| input.command()).take(24);
-    quorate_coordination::quorate::assert_deterministic::<Store>(commands);
+    quorate::assert_deterministic::<Store>(commands);
 });
 
 struct Input<'a>(std::slice::Iter<'a, u8>);

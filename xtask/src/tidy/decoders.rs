@@ -60,7 +60,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("consensus/src/paxos/message.rs", "paxos_register"),
     ("consensus/src/raft/message/wire.rs", "raft_message"),
     ("consensus/src/raft/record.rs", "raft_record"),
-    ("crates/coordination/src/work_queue/store.rs", "coordination_queue"),
+    ("crates/quorate/src/coordination/work_queue/store.rs", "coordination_queue"),
     ("crates/core/src/wire.rs", "core_forms"),
     ("crates/core/src/witness.rs", "core_forms"),
     ("crdt/src/bounded_counter.rs", "crdt_forms"),

@@ -7,12 +7,13 @@ use std::io;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use quorate::coordination::{ConsistentCore, Failed};
+use quorate::{Config, NodeId};
 use quorate_consensus::raft::Role;
-use quorate_coordination::{Config, ConsistentCore, Failed, NodeId};
 use tokio::time::timeout;
 
-use super::{LOCK, Load, TIMEOUT};
 use crate::members::Processes;
+use super::{LOCK, Load, TIMEOUT};
 
 /// Three running members. They are killed when this value is dropped.
 pub struct Members(Processes);

@@ -2,10 +2,10 @@
 
 use std::error::Error;
 
+use quorate::coordination::{ConsistentCore, Keys, WorkQueue};
 use quorate::{
     Client, ClientConfig, Config, Data, DiskMachine, Host, Node, OnDisk, Query as _, StartError,
 };
-use quorate_coordination::{ConsistentCore, Keys, WorkQueue};
 use quorate_redb::Redb;
 use quorate_shards::transactions::{Rows, Transactions, TransactionsConfig};
 use quorate_shards::{Layout, Shards};
@@ -92,7 +92,7 @@ impl Kind {
             Self::Node => _ = Client::<Text>::new(config)?.write("x".into()).await?,
             Self::Disk => Client::<OnDisk<Items>>::new(config)?.write(item).await?,
             Self::Core => {
-                let client = quorate_coordination::Client::new(config)?;
+                let client = quorate::coordination::Client::new(config)?;
                 client.lock("lock").await?.unlock().await?;
                 client.put(format!("item/{item}"), "").await?;
             }

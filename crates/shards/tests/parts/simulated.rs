@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use quorate::coordination::{ConsistentCore, WorkQueue};
 use quorate::internal::{attach, open_part};
 use quorate::{Host, Machine, Node, NodeId, OnDisk, Query as _, recover_alone, restore};
-use quorate_coordination::{ConsistentCore, WorkQueue};
 use quorate_host::AdminError;
 use quorate_host::internal::AnyRuntime;
 use quorate_redb::Redb;

@@ -1,8 +1,8 @@
 //! A holds a lock, and is suspended between two writes to a file server. B takes over.
 
+use quorate::coordination::{ConsistentCore, Lock};
 use quorate_book::{Picture, Sequence, assert_stated, contrast};
 use quorate_clocks::{GenerationClock, Seen};
-use quorate_coordination::{ConsistentCore, Lock};
 
 use super::cluster::Cluster;
 

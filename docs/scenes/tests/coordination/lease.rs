@@ -1,7 +1,7 @@
 //! A owns a job and crashes. B takes the job once it has no owner.
 
+use quorate::coordination::ConsistentCore;
 use quorate_book::{Picture, assert_stated, contrast};
-use quorate_coordination::ConsistentCore;
 
 use super::cluster::Cluster;
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use quorate::Bytes;
+use quorate::coordination::{ConsistentCore, Keys, Revision, Watch};
 use quorate_book::{Picture, assert_stated, contrast};
-use quorate_coordination::{Bytes, ConsistentCore, Keys, Revision, Watch};
 
 use super::cluster::Cluster;
 

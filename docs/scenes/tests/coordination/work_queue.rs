@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use quorate::coordination::WorkQueue;
 use quorate_book::{Picture, assert_stated, contrast};
-use quorate_coordination::WorkQueue;
 
 use super::cluster::Cluster;
 

@@ -1,8 +1,8 @@
 //! The codes and texts of etcd's errors. The Go client compares the texts literally.
 
+use quorate::coordination::{Failed, Refused};
 use quorate::quorate_consensus::raft::ChangeError;
 use quorate::{ReadError, WriteError};
-use quorate_coordination::{Failed, Refused};
 use tonic::{Code, Status};
 
 pub(crate) type Result<T> = std::result::Result<T, Status>;

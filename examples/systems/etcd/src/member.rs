@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate::coordination::{Applied, Command, ConsistentCore, Failed, Refused, Revision, Store};
 use quorate::{Config, Host, Node, NodeId, StartError, Status};
-use quorate_coordination::{Applied, Command, ConsistentCore, Failed, Refused, Revision, Store};
 use quorate_systems::run_blocking;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;

@@ -1,7 +1,7 @@
 //! The messages of `etcd.proto`, and their relation to the types of the store.
 
 use bytes::Bytes;
-use quorate_coordination::{self as store, KeyValueRef, Keys, LeaseId, Revision};
+use quorate::coordination::{self as store, KeyValueRef, Keys, LeaseId, Revision};
 
 pub use self::generated::*;
 

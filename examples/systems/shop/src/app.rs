@@ -14,7 +14,7 @@ use std::time::Duration;
 use hyper::body::Incoming;
 use hyper::header::HeaderName;
 use hyper::{HeaderMap, Method, Request, StatusCode};
-use quorate_coordination::WorkQueue;
+use quorate::coordination::WorkQueue;
 use quorate_replication::primary::Index;
 use quorate_systems::{Failure, bind};
 use tokio::time::Instant;
@@ -76,7 +76,7 @@ pub(crate) async fn run(settings: &Settings, meter: Meter) -> Result<(), Failure
     });
     let listener = bind(settings.ports[&Port::Service])?;
     settings.monitor(Arc::clone(&app))?;
-    let flags = quorate_coordination::Client::new(settings.client_config(Tier::Config))?;
+    let flags = quorate::coordination::Client::new(settings.client_config(Tier::Config))?;
     let follow_flag = config::follow(flags, config::RECOMMENDATIONS_FLAG, |is_on| {
         app.shows_recommendations.store(is_on, Ordering::Relaxed);
         Ok(())

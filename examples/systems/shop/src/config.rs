@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::NodeId;
-use quorate_coordination::{Client, ConsistentCore, Revision};
+use quorate::coordination::{Client, ConsistentCore, Revision};
 use quorate_systems::Failure;
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;

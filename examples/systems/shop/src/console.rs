@@ -65,7 +65,7 @@ pub(crate) struct Shop {
     view: Mutex<View>,
     /// Held while a change of the configuration is in progress, so that two do not mix.
     configuring: tokio::sync::Mutex<()>,
-    config: quorate_coordination::Client,
+    config: quorate::coordination::Client,
     pub(crate) database: Database,
     pub(crate) clients: Arc<Clients>,
 }
@@ -96,7 +96,7 @@ impl Console {
             children: Mutex::new(Children::new(options.program, data.clone())),
             view: Mutex::default(),
             configuring: tokio::sync::Mutex::default(),
-            config: quorate_coordination::Client::new(client_config(wiring.direct(Tier::Config)))?,
+            config: quorate::coordination::Client::new(client_config(wiring.direct(Tier::Config)))?,
             database: Database::new(wiring.direct(Tier::Database), None)?,
             clients: Arc::new(Clients::new(wiring.address(Name::BALANCER, Port::Service))),
             data,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::NodeId;
-use quorate_coordination::{QueueError, WorkQueue};
+use quorate::coordination::{QueueError, WorkQueue};
 use quorate_systems::Failure;
 use quorate_transport::TraceContext;
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::try_join_all;
-use quorate_coordination::{Client, Lock, WorkQueue};
+use quorate::coordination::{Client, Lock, WorkQueue};
 use quorate_replication::primary::Index;
 use quorate_systems::Failure;
 use tokio::time::sleep;

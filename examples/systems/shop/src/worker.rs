@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_coordination::{Received, WorkQueue};
+use quorate::coordination::{Received, WorkQueue};
 use quorate_systems::Failure;
 use quorate_transactions::saga::{Config, Definition, Outcome, SagaId, Sagas, StepError, Task};
 use quorate_transport::{TokioTimer, TraceContext};

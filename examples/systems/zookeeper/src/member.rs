@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
+use quorate::coordination::Expiry;
 use quorate::{Commands, Config, Host, Node, NodeId};
-use quorate_coordination::Expiry;
 use quorate_core::{Instant, Timer as _};
 use quorate_systems::{Failure, report_readiness};
 use quorate_transport::TokioTimer;

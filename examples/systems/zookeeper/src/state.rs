@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use quorate::StateMachine;
-use quorate_coordination::{Due, Leases};
+use quorate::coordination::{Due, Leases};
 use serde::{Deserialize, Serialize};
 
 use self::effects::Recorder;

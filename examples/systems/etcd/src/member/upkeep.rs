@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate::ReadError;
-use quorate_coordination::{Command, Failed, Limits, Store};
+use quorate::coordination::{Command, Failed, Limits, Store};
 use tokio::time::{Instant, sleep};
 
 use super::{Facts, Member};

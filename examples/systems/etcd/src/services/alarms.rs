@@ -5,7 +5,7 @@
 //! A member with a full disk cannot store a note, so it reports its alarm while the disk is full.
 
 use bytes::Buf as _;
-use quorate_coordination::{Command, Store};
+use quorate::coordination::{Command, Store};
 
 use crate::errors::{NO_SPACE, Result, unsupported};
 use crate::member::{Consistency, Member};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
-use quorate_coordination::{Change, Command, Compare, KeyValue, Revision, Store, Txn, Watch};
+use quorate::coordination::{Change, Command, Compare, KeyValue, Revision, Store, Txn, Watch};
 use tonic::Status;
 
 use super::{alarms, kv, locks};

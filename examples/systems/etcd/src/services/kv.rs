@@ -1,7 +1,7 @@
 //! The writes of keys. `Put` and `DeleteRange` are transactions with one operation.
 
 use prost::Message;
-use quorate_coordination::{Command, Revision, Store, Txn};
+use quorate::coordination::{Command, Revision, Store, Txn};
 
 use super::range::{self, Budget};
 use super::{alarms, txn};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, TryStreamExt as _};
-use quorate_coordination::{Command, Done, LeaseId, Store};
+use quorate::coordination::{Command, Done, LeaseId, Store};
 
 use super::alarms;
 use crate::errors::{NO_SPACE, Result, TTL_TOO_LARGE, status_of};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate::coordination::{Candidate, Failed, Keys, LeaseId, Refused, Revision, Store};
 use quorate::quorate_core::Certainty as _;
-use quorate_coordination::{Candidate, Failed, Keys, LeaseId, Refused, Revision, Store};
 use tokio::sync::oneshot;
 use tonic::{Code, Status};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use quorate_coordination::{Keys, Store};
+use quorate::coordination::{Keys, Store};
 
 use super::{alarms, members};
 use crate::errors::{AUTH_NOT_ENABLED, Result, status_of};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use quorate::coordination::{Command, Revision, Store};
 use quorate::{NodeId, Status, StopError, WriteError};
-use quorate_coordination::{Command, Revision, Store};
 use tokio::time::{sleep, timeout};
 
 use crate::arguments::{Url, id_for};

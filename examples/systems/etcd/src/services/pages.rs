@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
-use quorate_coordination::{Keys, Revision};
+use quorate::coordination::{Keys, Revision};
 
 use crate::proto::{self, RangeRequest, RangeResponse, signed};
 

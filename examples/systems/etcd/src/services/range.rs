@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_coordination::{KeyValueRef, Keys, Store};
+use quorate::coordination::{KeyValueRef, Keys, Store};
 use tonic::Status;
 
 use crate::errors::{EMPTY_KEY, INVALID_SORT, Result, status_of};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::Node;
-use quorate_coordination::{Command, Done, Failed, LeaseId, Store};
+use quorate::coordination::{Command, Done, Failed, LeaseId, Store};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;

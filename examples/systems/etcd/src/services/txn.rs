@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-use quorate_coordination::{self as store, Applied, Compare, Done, Revision, Txn};
+use quorate::coordination::{self as store, Applied, Compare, Done, Revision, Txn};
 
 use super::range::{self, Budget};
 use crate::errors::{

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use futures::stream::{self, Stream, StreamExt as _};
 use prost::Message as _;
-use quorate_coordination::{Change, Changes, Notice, Refused, Revision, WatchId, Watches};
+use quorate::coordination::{Change, Changes, Notice, Refused, Revision, WatchId, Watches};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 

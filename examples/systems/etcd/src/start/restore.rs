@@ -10,8 +10,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate::coordination::{Failed, Store};
 use quorate::{Config, Node, NodeId};
-use quorate_coordination::{Failed, Store};
 use quorate_systems::{Failure, Site, System, cannot_restore, check_backup, check_recovery, say};
 use quorate_wal::data_dir::DataDir;
 use tracing::warn;
@@ -129,7 +129,7 @@ fn open_snapshot(file: &Path) -> Result<impl Read + use<>, Failure> {
 fn restore_snapshot(config: &Config, file: &Path) -> Result<(), Failure> {
     let backup = open_snapshot(file)?;
     DataDir::create(&config.data)?.replace(MARK, b"")?;
-    quorate_coordination::restore_with_leases(config, backup)?;
+    quorate::coordination::restore_with_leases(config, backup)?;
     Ok(())
 }
 

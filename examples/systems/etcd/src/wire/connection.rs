@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_coordination::Store;
+use quorate::coordination::Store;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 use crate::errors::{Result, STOPPED, TIMED_OUT, TOO_MANY_REQUESTS};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use quorate_coordination::Txn;
+use quorate::coordination::Txn;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

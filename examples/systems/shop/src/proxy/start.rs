@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
-use quorate_coordination::Client;
+use quorate::coordination::Client;
 use quorate_systems::{Failure, accept, bind, say};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
