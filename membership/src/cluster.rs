@@ -5,10 +5,9 @@ mod cores;
 pub(crate) mod datagram;
 mod events;
 mod feed;
+pub mod host;
 mod joining;
 mod lookups;
-#[cfg(feature = "hosted")]
-mod part;
 pub(crate) mod refusals;
 mod route;
 mod worker;
@@ -26,6 +25,7 @@ use thiserror::Error;
 use crate::swim::LEAVE_WITHIN;
 use crate::{Change, Config, ConfigError, Instant, Member, NodeId, Stats, TooLarge};
 use cores::Cores;
+use host::Driver;
 use lookups::Seed;
 use worker::{OwnThread, Worker};
 
@@ -110,17 +110,6 @@ pub struct Cluster {
     shared: Arc<Shared>,
     driver: Box<dyn Driver>,
     address: SocketAddr,
-}
-
-/// The thread or the task that runs the cores.
-trait Driver: Send + Sync {
-    fn now(&self) -> Instant;
-
-    /// Makes it take the outputs of the cores.
-    fn wake(&self);
-
-    /// Returns whether it continues while the caller blocks.
-    fn runs_elsewhere(&self) -> bool;
 }
 
 /// The reason why a member was not started, or its seeds were not replaced. Nothing was sent.

@@ -28,7 +28,7 @@ mod swim;
 
 pub use change::{Cause, Change};
 #[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
-pub use cluster::{Changes, Cluster, Events, JoinError, NotJoined};
+pub use cluster::{Changes, Cluster, Events, JoinError, NotJoined, host};
 pub use config::{Config, ConfigError, TooLarge};
 pub use detector::{Exponential, FailureDetector, HeartbeatDetector, PhiAccrual, PhiDetector};
 pub use event::{Event, Stats};
@@ -40,5 +40,3 @@ pub use swim::Swim;
 
 pub use bytes::Bytes;
 pub use quorate_core::{self, Instant, NameCollision, NodeId, ParseIdError};
-#[cfg(all(feature = "hosted", not(all(target_family = "wasm", target_os = "unknown"))))]
-pub use quorate_host::{Host, HostConfig, StartError};

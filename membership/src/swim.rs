@@ -56,7 +56,7 @@ use sync::Syncing;
 use table::Table;
 
 #[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
-pub(crate) use identity::LEAVE_WITHIN;
+pub use identity::LEAVE_WITHIN;
 pub(crate) use packet::Packet;
 #[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
 pub(crate) use seeds::is_same;

@@ -11,3 +11,9 @@ pub use quorate_host::{
     Environment, Host, HostBuilder, HostConfig, HostStatus, MemberChange, Operable, PartConfig,
     PartStatus, RequestError, Running, StartError, Status, StopError, verify_backup,
 };
+
+/// The type parameter with which [`Host`] implements the traits of the families, such as the one
+/// that `Cluster::on` takes. The compiler infers it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Marker;

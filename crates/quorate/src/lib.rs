@@ -30,6 +30,8 @@ pub mod gauge;
 pub mod host;
 #[doc(hidden)]
 pub mod internal;
+#[cfg(feature = "membership")]
+pub mod membership;
 mod node;
 mod protocol;
 #[cfg(feature = "replication")]

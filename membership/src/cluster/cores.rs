@@ -48,7 +48,6 @@ pub(super) struct Cores {
 pub(super) struct Outgoing {
     pub(super) to: SocketAddr,
     /// The id of the receiver. A seed has one of the reserved ids.
-    #[cfg_attr(not(feature = "hosted"), expect(dead_code, reason = "only hosts route by id"))]
     pub(super) node: Option<NodeId>,
     pub(super) bytes: Vec<u8>,
 }

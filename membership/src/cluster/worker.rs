@@ -155,7 +155,7 @@ impl Drop for OwnThread {
 }
 
 /// The number of datagrams after which deadlines get their turn.
-pub(super) const BURST: usize = 256;
+pub const BURST: usize = 256;
 
 /// The longest wait. The system rounds long timeouts of sockets up by as much as an eighth, and the
 /// datagram that should wake the thread may be lost.

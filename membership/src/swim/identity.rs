@@ -205,7 +205,7 @@ impl Swim {
 }
 
 /// The longest time that a node waits until members confirm its departure.
-pub(crate) const LEAVE_WITHIN: Duration = Duration::from_secs(1);
+pub const LEAVE_WITHIN: Duration = Duration::from_secs(1);
 
 /// The first and the longest pause between two takeovers.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

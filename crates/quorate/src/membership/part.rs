@@ -1,46 +1,22 @@
 //! A member as a part of a host. Each datagram is a frame on the connection to another host.
 
-mod task;
-
 use std::sync::Arc;
 
 use futures::channel::{mpsc, oneshot};
 use futures::future::{self, BoxFuture, FutureExt as _, ready};
-use parking_lot::Mutex;
 use quorate_core::{Runtime as _, Timer as _};
-use quorate_host::internal::{Kind, Members, Operations, Part, Value, gauge, listen};
-use quorate_host::{Environment, Host, PartStatus, StartError};
+use quorate_host::internal::{Kind, Members, Operations, Value, gauge, listen};
+use quorate_host::{Host, PartStatus, StartError};
+use quorate_membership::host::{self, Agent, Driver};
+use quorate_membership::{Cluster, Config, Instant, NotJoined};
 
-use self::task::{ANY_ADDRESS, member_address};
-use super::{Cluster, Cores, Driver, NotJoined, Shared};
-use crate::{Config, Instant};
+use super::task::{HostedMember, member_address};
 
-impl Cluster {
-    /// Starts a member as the part `members` of `host`. The other hosts are its only peers and
-    /// seeds. It runs until the host stops, and then leaves.
-    ///
-    /// Gossip uses the connections of the host, with their TLS, and no UDP. Each host connects to
-    /// each other one, so take [`start`](Self::start) for more than about 100 members.
-    ///
-    /// [`Member::address`](crate::Member::address) is the address of the host, if its settings have
-    /// that as `IP:port`. Otherwise it is the unroutable `[100::ID]:1`, unless the table of the
-    /// part has an `address`. That table may also have `probe_interval` and `forget_after`.
-    ///
-    /// # Errors
-    ///
-    /// See [`StartError`].
-    pub async fn on(host: &Host) -> Result<Self, StartError> {
-        Self::on_with(host, |_| {}).await
-    }
+impl host::Host<crate::host::Marker> for Host {
+    type Error = StartError;
 
-    /// Like [`on`](Self::on), and lets `tune` change all defaults but the id. The table has
-    /// priority.
-    ///
-    /// # Errors
-    ///
-    /// See [`StartError`].
-    pub async fn on_with(host: &Host, tune: impl FnOnce(&mut Config)) -> Result<Self, StartError> {
-        let opening = host.open_part("members", KIND).await?;
+    async fn start_member(&self, tune: impl FnOnce(&mut Config)) -> Result<Cluster, StartError> {
+        let opening = self.open_part("members", KIND).await?;
         let part = opening.part().clone();
         let runtime = part.peer_runtime();
         let mut table = part.settings();
@@ -59,34 +35,23 @@ impl Cluster {
         table.set("forget_after", &mut config.forget_after, Value::duration)?;
         table.check_rest()?;
 
-        let address = config.address;
-        let cores = Cores::new(config, ANY_ADDRESS, || runtime.random());
-        let shared = Shared::new(cores.map_err(|error| StartError::Core(error.into()))?);
+        let agent = Agent::new(config, || runtime.random());
+        let agent = agent.map_err(|error| StartError::Core(error.into()))?;
         let (environment, sockets) = listen(&of_part, KIND.name, runtime.clone())?;
         let (wakes, woken) = mpsc::channel(0);
         let member = Arc::new(HostedMember {
-            shared: Arc::clone(&shared),
+            agent: agent.clone(),
             part,
             environment,
             started_at: runtime.now(),
-            wakes: Mutex::new(wakes),
+            wakes: wakes.into(),
         });
 
         let (report_end, ended) = oneshot::channel();
         runtime.spawn(Arc::clone(&member).run(sockets, woken).map(|()| _ = report_end.send(())));
         let operations = ClusterPart { member: Arc::clone(&member), ended: ended.shared() };
-        let driver = Box::new(OnHost { member, _host: opening.attach(operations).await? });
-        Ok(Self { shared, driver, address })
+        Ok(agent.into_cluster(OnHost { member, _host: opening.attach(operations).await? }))
     }
-}
-
-/// The state that the task, the host and the handle share.
-struct HostedMember {
-    shared: Arc<Shared>,
-    part: Part,
-    environment: Environment,
-    started_at: Instant,
-    wakes: Mutex<mpsc::Sender<()>>,
 }
 
 struct OnHost {
@@ -123,10 +88,10 @@ impl Operations for ClusterPart {
         status.members = self.member.part.hosts().into_keys().collect();
         status.unreachable = self.member.environment.status().unreachable;
 
-        let cores = self.member.shared.cores.lock();
-        status.summary = format!("{} members are up", cores.swim.members().count());
-        match cores.join_outcome() {
-            _ if cores.swim.has_left() => status.set_unready("it has left the cluster"),
+        let agent = &self.member.agent;
+        status.summary = format!("{} members are up", agent.member_count());
+        match agent.check_joined() {
+            _ if agent.has_left() => status.set_unready("it has left the cluster"),
             Err(NotJoined::Silent { .. }) => status.set_unready("no other host has answered yet"),
             Err(error) => status.set_unready(error.to_string()),
             Ok(()) => {}
@@ -135,7 +100,7 @@ impl Operations for ClusterPart {
     }
 
     fn metrics(&self) -> BoxFuture<'_, String> {
-        let up = self.member.shared.cores.lock().swim.members().count();
+        let up = self.member.agent.member_count();
         ready(gauge("cluster_members_up", "Members that are alive or suspect", up as u64)).boxed()
     }
 
