@@ -6,7 +6,7 @@
 use std::env;
 use std::time::UNIX_EPOCH;
 
-use quorate_host::{Host, HostConfig, NodeId};
+use quorate::{Host, HostConfig, NodeId};
 use quorate_object_store::Bucket;
 use quorate_transactions::workflow::{Failed, Functions, Saga, Step, StepError, Workflows, days};
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use quorate::crdt::Replicated;
-use quorate::{Node, StateMachine};
+use quorate::host::{Config, StartError};
+use quorate::{Node, NodeId, Running, StateMachine};
 use quorate_consensus::raft::{self, Raft};
 use quorate_consensus::{Index, Membership};
 use quorate_harness::Ports;
-use quorate_host::{Config, NodeId, Running, StartError};
 use quorate_raft_store::RaftStore;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};

@@ -77,6 +77,7 @@ mod functions;
 #[cfg(feature = "driver")]
 mod guard;
 mod instance;
+mod load;
 #[doc(hidden)]
 pub mod message;
 mod operator;
@@ -100,9 +101,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Deadlines, FetchId, Instant, NodeId, OutputOf, Outputs, Protocol, WriteId};
 
-#[cfg(feature = "hosted")]
-pub use quorate_host::{Host, HostConfig};
-
 pub use self::config::{CommandError, Config, ConfigError, StartError};
 pub use self::definition::{Definition, DefinitionError};
 use self::definition::{Graph, hash};
@@ -112,6 +110,8 @@ use self::instance::Instance;
 pub use self::progress::{Progress, StepState};
 pub use self::record::Record;
 use self::record::{Change, End, Entry, Finished, Header};
+#[cfg(feature = "directory")]
+pub use self::run::host;
 #[cfg(feature = "driver")]
 pub use self::run::{OpenError, Sagas};
 use self::suspects::Suspects;

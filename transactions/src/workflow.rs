@@ -1,12 +1,15 @@
 #![doc = include_str!("workflow/manual.md")]
 
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 mod config;
+#[cfg(feature = "tokio")]
 mod crash_test;
+#[cfg(feature = "directory")]
+mod directory;
 mod error;
 mod failed;
 mod functions;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 mod handle;
 mod history;
 #[doc(hidden)]
@@ -14,31 +17,34 @@ pub mod internal;
 mod pending;
 mod replay;
 mod saga;
+#[cfg(feature = "directory")]
+pub(crate) mod spawner;
 mod step;
 mod step_call;
 mod tape;
 mod value;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 mod workflows;
 
-#[cfg(feature = "hosted")]
-pub use quorate_host::{StartError, StopError};
 pub use quorate_transport::TraceContext;
+#[cfg(feature = "directory")]
+pub use quorate_transport::directory::{StartError, StopError};
 
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 pub use self::config::Config;
+#[cfg(feature = "tokio")]
 pub use self::crash_test::{CrashTest, Run};
 pub use self::error::Error;
 pub use self::failed::Failed;
 pub use self::functions::Functions;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 pub use self::handle::Handle;
 pub use self::history::{Entry, EntryKind};
 pub use self::saga::{Saga, SignalWait, days};
 pub use self::step::{Step, StepError};
 pub use self::step_call::StepCall;
 pub use self::value::Value;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 pub use self::workflows::Workflows;
 pub use crate::saga::Resolution;
 pub use crate::saga::flow::{Cause, State, Status};

@@ -2,15 +2,15 @@
 //!
 #![doc = include_str!("xa/manual.md")]
 
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 mod branch;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 mod config;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 mod coordinator;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 mod dispatcher;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 mod error;
 mod problem;
 // For the simulation and the fuzzer.
@@ -19,13 +19,15 @@ pub mod protocol;
 mod resource;
 mod xid;
 
-#[cfg(feature = "hosted")]
-pub use quorate_host::{RequestError, StartError, StopError};
+#[cfg(feature = "directory")]
+pub use quorate_core::RequestError;
+#[cfg(feature = "directory")]
+pub use quorate_transport::directory::{StartError, StopError};
 
 pub use self::problem::Problem;
 pub use self::resource::{BoxError, BranchState, Resource};
 pub use self::xid::Xid;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 pub use self::{
     branch::Branch,
     config::Config,

@@ -68,8 +68,6 @@ pub struct Config {
     /// Set if the node runs on a host, which then provides the port, certificates and disk.
     #[doc(hidden)]
     pub part: Option<Part>,
-    /// Whether the node opens no socket.
-    pub(crate) is_local: bool,
     /// The files for mutual TLS. Without them, anyone who reaches the port can act as a peer.
     /// Default: none.
     #[cfg(feature = "tls")]
@@ -98,17 +96,9 @@ impl Config {
             fork_remedy: None,
             rollback_records: BTreeMap::new(),
             part: None,
-            is_local: false,
             #[cfg(feature = "tls")]
             tls: None,
         }
-    }
-
-    /// Returns the settings for a core that needs only a directory: node 1, without peers. It opens
-    /// no socket, so no peer can notice an old copy of the directory.
-    #[doc(hidden)]
-    pub fn local(data: impl Into<PathBuf>) -> Self {
-        Self { is_local: true, ..Self::new(NodeId(1), data, [(NodeId(1), "127.0.0.1:0")]) }
     }
 
     /// Returns a protocol name that includes the ids of the peers, such as `register-1-2-3`.
@@ -199,7 +189,7 @@ macro_rules! serde_config {
                 program: Option<u64>,
                 $($tls: Option<crate::TlsConfig>,)?
             }
-            skipped { has_trials, on_rollback, fork_remedy, rollback_records, part, is_local }
+            skipped { has_trials, on_rollback, fork_remedy, rollback_records, part }
         }
     };
 }

@@ -6,12 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
 use quorate_core::witness::Witness as _;
 use quorate_core::{Instant, NodeId};
 use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::directory;
 use quorate_transport::tcp::Tcp;
 use quorate_wal::data_dir::{OnRollback, Place, Run};
 
@@ -20,7 +19,7 @@ use crate::host::Part;
 use crate::pins::{self, Pin, Pins, Succession};
 use crate::security::Security;
 use crate::trials::Trials;
-use crate::{Config, StartError, Status, directory};
+use crate::{Config, StartError, Status};
 
 /// The arguments for the constructor of a core, whose records have the type `R`.
 #[derive(Debug)]
@@ -49,12 +48,18 @@ pub struct Environment {
     security: Security,
     pub(crate) tcp: Tcp,
     gate: Arc<PeerGate>,
-    /// The current warnings, at most one for each topic.
-    warnings: Arc<Mutex<BTreeMap<&'static str, String>>>,
-    undecodable_frames: Arc<AtomicU64>,
+    /// The settings of the directory, with all warnings of the node.
+    pub(crate) directory: Arc<directory::Config>,
     trials: Arc<Trials>,
     #[cfg(feature = "tracing")]
-    events: Arc<Mutex<crate::events::PeerEvents>>,
+    events: Arc<parking_lot::Mutex<crate::events::PeerEvents>>,
+}
+
+/// The connections of a node.
+pub(crate) struct Network {
+    pub(crate) security: Security,
+    pub(crate) tcp: Tcp,
+    pub(crate) gate: Arc<PeerGate>,
 }
 
 impl<R> Boot<R> {
@@ -86,13 +91,13 @@ impl<R> Boot<R> {
 
     fn pin(&self, succession: Succession) -> Result<(), StartError> {
         let config = &self.config;
-        let failed = || directory::failed(config);
+        let failed = || self.environment.directory.failed();
         let is_new = !config.place().has(pins::FILE).map_err(failed())?;
 
         // Peers let a directory replace another only if its timestamp is later, so 0 replaces none.
         let mut new = Pin { number: self.seed, accepted_at_millis: 0 };
         if config.accept_lost_records {
-            directory::accept_loss(config, &self.environment)?;
+            self.environment.directory.accept_loss()?;
         }
         if config.accept_lost_records || (is_new && succession == Succession::ByAge) {
             new.accepted_at_millis = self.environment.runtime.wall_millis();
@@ -111,10 +116,9 @@ impl<R> Boot<R> {
 impl Environment {
     pub(crate) fn new(
         config: &Config,
+        protocol: &str,
         runtime: AnyRuntime,
-        security: Security,
-        tcp: Tcp,
-        gate: Arc<PeerGate>,
+        Network { security, tcp, gate }: Network,
     ) -> Self {
         Self {
             node: config.node,
@@ -126,8 +130,7 @@ impl Environment {
             security,
             tcp,
             gate,
-            warnings: Arc::default(),
-            undecodable_frames: Arc::default(),
+            directory: Arc::new(config.directory(protocol)),
         }
     }
 
@@ -279,7 +282,7 @@ impl Environment {
     #[doc(hidden)]
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
-        self.has_warning(DISK_FULL)
+        self.directory.health.is_disk_full()
     }
 
     /// Tells the transport who the leader is. A rolled-back peer is then rebuilt only while some
@@ -291,15 +294,7 @@ impl Environment {
 
     /// Sets or clears the entry for `topic` in [`Status::warnings`].
     pub fn set_warning(&self, topic: &'static str, warning: Option<String>) {
-        let Some(warning) = warning else {
-            self.warnings.lock().remove(topic);
-            return;
-        };
-        let former = self.warnings.lock().insert(topic, warning.clone());
-        if former.as_ref() != Some(&warning) {
-            #[cfg(feature = "tracing")]
-            tracing::warn!(node = self.node.0, problem = warning, "problem found");
-        }
+        self.directory.health.set_warning(topic, warning);
     }
 
     /// Returns the state of the network and the disk.
@@ -310,14 +305,8 @@ impl Environment {
         let connected: BTreeSet<_> = unreachable.keys().copied().filter(is_connected).collect();
         unreachable.retain(|node, _| !connected.contains(node));
 
-        self.update_warnings();
-        let mut warnings = self.warnings.lock().clone();
-        if self.run().is_some_and(|run| run.is_stalled()) {
-            // The driver reports any log that refuses writes as a full disk. Here the cause is a
-            // different one, and has its own warning.
-            warnings.remove(DISK_FULL);
-        }
-
+        self.set_warning("certificates", self.security.warning());
+        let mut warnings = self.directory.health.warnings(self.run().as_deref());
         if let Some(reason) = self.hold_reason() {
             warnings.insert("hold", format!("the part is held: {reason}"));
         }
@@ -331,7 +320,7 @@ impl Environment {
             warnings: warnings.into_values().collect(),
             created_at: self.run().and_then(|run| run.created_at()),
             refused_connections: stats.refused,
-            bad_frames: stats.bad_frames + self.undecodable_frames.load(Ordering::Relaxed),
+            bad_frames: stats.bad_frames + self.directory.health.undecodable_frames(),
         }
     }
 
@@ -347,20 +336,14 @@ impl Environment {
         if let Some(remedy) = config.fork_remedy {
             run.stand_back_after_forks(remedy);
         }
-
-        #[cfg(feature = "tracing")]
-        if run.is_new() {
-            let path = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
-            tracing::warn!(node = self.node.0, path = %path.display(), "started without data");
-        }
     }
 
     /// Refreshes the warnings about the certificates and the directory.
     pub(crate) fn update_warnings(&self) {
         self.set_warning("certificates", self.security.warning());
-        let warnings = self.run().map(|run| run.warnings()).unwrap_or_default();
-        self.set_warning("directory", (!warnings.is_empty()).then(|| warnings.join("; ")));
-        self.set_warning("rebuild", self.run().and_then(|run| run.rebuild_warning()));
+        if let Some(run) = self.run() {
+            self.directory.health.inspect(&run);
+        }
     }
 
     pub(crate) fn save_pins(&self, directory: &Place) {
@@ -383,7 +366,7 @@ impl Environment {
     #[doc(hidden)]
     #[must_use]
     pub fn is_recovering(&self) -> bool {
-        self.part.as_ref().is_some_and(|part| part.recovery().is_some())
+        self.directory.is_recovering
     }
 
     /// See `Part::finish_recovery`.
@@ -395,14 +378,6 @@ impl Environment {
         }
     }
 
-    pub(crate) fn has_warning(&self, topic: &str) -> bool {
-        self.warnings.lock().contains_key(topic)
-    }
-
-    pub(crate) fn count_undecodable(&self) {
-        self.undecodable_frames.fetch_add(1, Ordering::Relaxed);
-    }
-
     fn run(&self) -> Option<Arc<Run>> {
         self.gate.peers.lock().run.clone()
     }
@@ -411,6 +386,3 @@ impl Environment {
 const FOREIGN_DIRECTORY: &str = "most peers belong to another cluster than this data directory: \
                                  correct the addresses, or start on the right directory or an \
                                  empty one";
-
-/// The topic of the warning about a full disk.
-pub(crate) const DISK_FULL: &str = "disk";

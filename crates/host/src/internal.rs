@@ -21,10 +21,8 @@ pub use crate::host::{
 };
 #[cfg(feature = "http")]
 pub use crate::http::{HttpPort, Page, Pages};
-pub use crate::launch::POSTED_COMMANDS_MAX;
 pub use crate::listen::listen;
 pub use crate::running::{Family, SendProtocol};
-pub use crate::runtime::{ambient_runtime, current_runtime};
 pub use crate::security::{Access, Right, Security};
 pub use crate::settings::{Reader, Value};
 pub use crate::trials::{TrialFrame, Trials, Verdict, own_program};

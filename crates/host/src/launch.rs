@@ -14,31 +14,29 @@ mod thread;
 use std::sync::{Arc, Weak};
 
 use futures::future::{self, BoxFuture, FutureExt as _, Shared};
-use quorate_core::{
-    Instant, NodeId, Protocol, Runtime as _, Storage, StorageError, Timer as _, Wire,
-};
+use quorate_core::{Protocol, Runtime as _, Storage, Timer as _, Wire};
 use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::directory::{Observed, Opened, OwnDirectory, POSTED_COMMANDS_MAX};
 use quorate_transport::{Application, DriveError, Handle, Host, drive};
-use quorate_wal::data_dir::{DataDir, OnRollback, Upkeep};
+use quorate_wal::data_dir::{OnRollback, Upkeep};
 
 use crate::barrier::Barrier;
-use crate::directory::{LOST_RECORDS, Opened, OwnDirectory};
-use crate::environment::DISK_FULL;
+use crate::directory::prepare_rebuild;
 use crate::listen::listen;
 use crate::storage::Borrowed;
 use crate::trials::CoreFrames;
-use crate::{Boot, Config, Environment, StartError, StopError};
+use crate::{Boot, BoxError, Config, Environment, StartError, StopError};
 
 pub(crate) use self::thread::Owner;
 
 /// The arguments of a start.
-pub(crate) struct Launch<O, B> {
+pub(crate) struct Launch<P: Protocol, A, S> {
     pub(crate) config: Config,
     pub(crate) protocol: String,
     /// Opens the storage. Called again if the directory is rebuilt.
-    pub(crate) open: O,
+    pub(crate) open: Open<S>,
     /// Builds the core and its application from the replayed records.
-    pub(crate) build: B,
+    pub(crate) build: Build<P::Record, (P, A)>,
 }
 
 /// The state of a started node that `Running` needs.
@@ -56,35 +54,19 @@ pub(crate) struct Started<P, A> {
 pub(crate) type Ending = Shared<BoxFuture<'static, Result<(), StopError>>>;
 
 /// Opens the storage `S` of a node.
-pub(crate) trait Open<S>:
-    FnMut(&Config, &Environment) -> Result<Opened<S>, StartError> + Send + 'static
-{
-}
-
-impl<S, F> Open<S> for F where
-    F: FnMut(&Config, &Environment) -> Result<Opened<S>, StartError> + Send + 'static
-{
-}
+pub(crate) type Open<S> =
+    Box<dyn FnMut(&Config, &Environment) -> Result<Opened<S>, StartError> + Send>;
 
 /// Makes `T`, a core with its application, from records of the type `R`.
-pub(crate) trait Build<R, T>:
-    FnOnce(Boot<R>, &mut Replay<'_, R>) -> Result<T, StartError> + Send + 'static
-{
+pub(crate) enum Build<R, T> {
+    /// Expects the whole log in `Boot::records`.
+    FromAll(Box<dyn FnOnce(Boot<R>) -> Result<T, BoxError> + Send>),
+    /// Reads the records one by one.
+    Streaming(Box<StreamingBuild<R, T>>),
 }
 
-impl<R, T, F> Build<R, T> for F where
-    F: FnOnce(Boot<R>, &mut Replay<'_, R>) -> Result<T, StartError> + Send + 'static
-{
-}
-
-/// The records of former runs, oldest first.
-pub(crate) type Replay<'a, R> = dyn Iterator<Item = Result<R, StartError>> + 'a;
-
-/// Wraps the user's application, and copies the driver's problem reports into the node's status.
-pub(crate) struct Observed<A> {
-    pub(crate) application: A,
-    environment: Environment,
-}
+type StreamingBuild<R, T> =
+    dyn FnOnce(Boot<R>, &mut dyn Iterator<Item = R>) -> Result<T, BoxError> + Send;
 
 /// A node whose port and directory are open. Fields are dropped in declaration order, so
 /// `directory`, which holds the lock, must come last.
@@ -109,14 +91,12 @@ impl<S> OpenNode<S> {
         config: Config,
         protocol: &str,
         runtime: AnyRuntime,
-        open: &mut impl Open<S>,
+        open: &mut Open<S>,
     ) -> Result<(Self, Sockets), StartError> {
         // Open the port first, so that a failure to bind leaves the disk untouched.
         let (environment, sockets) = listen(&config, protocol, runtime)?;
-        let directory = OwnDirectory::acquire(&config, protocol)?;
-        environment.set_warning("path", DataDir::path_warning(&config.data));
-
-        let (opened, upkeep) = directory.open(&config, &environment, open)?;
+        let directory = OwnDirectory::acquire(&environment.directory)?;
+        let (opened, upkeep) = open_storage(&directory, &config, &environment, open)?;
         let barrier = Barrier::new(config.place(), opened.logs.clone());
         Ok((Self { config, environment, barrier, upkeep, opened, directory }, sockets))
     }
@@ -125,7 +105,7 @@ impl<S> OpenNode<S> {
     /// rebuild this node.
     async fn must_rebuild(&self, sockets: &mut Sockets) -> bool {
         let Self { config, environment, .. } = self;
-        if self.directory.is_new || !config.on_rollback.refuses() {
+        if self.directory.is_new() || !config.on_rollback.refuses() {
             return false;
         }
         let can_rebuild = config.on_rollback == OnRollback::Rebuild;
@@ -133,14 +113,14 @@ impl<S> OpenNode<S> {
     }
 
     /// Closes the rolled-back storage, and reopens the directory for a rebuild. Blocks on disk I/O.
-    fn rebuild(self, open: &mut impl Open<S>) -> Result<Self, StartError> {
+    fn rebuild(self, open: &mut Open<S>) -> Result<Self, StartError> {
         let Self { config, environment, barrier, upkeep, opened, mut directory } = self;
         drop(barrier);
         drop(upkeep);
         drop(opened);
 
-        let set_aside = directory.set_aside(&config, &environment)?;
-        let (opened, upkeep) = directory.open(&config, &environment, open)?;
+        let set_aside = prepare_rebuild(&mut directory, &config, &environment)?;
+        let (opened, upkeep) = open_storage(&directory, &config, &environment, open)?;
         if let Some(path) = set_aside {
             upkeep.run().note_rebuild(path);
         }
@@ -152,7 +132,7 @@ impl<S> OpenNode<S> {
     /// Builds the core from the records in the log. Blocks on disk I/O.
     fn replay<P: Protocol, A>(
         &self,
-        build: impl Build<P::Record, (P, A)>,
+        build: Build<P::Record, (P, A)>,
     ) -> Result<Built<P, A>, StartError>
     where
         S: Storage<P::Record>,
@@ -161,16 +141,21 @@ impl<S> OpenNode<S> {
         let boot = Boot {
             config: config.clone(),
             records: Vec::new(),
-            has_lost_records: environment.has_warning(LOST_RECORDS),
+            has_lost_records: environment.directory.health.has_lost_records(),
             seed: environment.runtime().random(),
             now: environment.runtime().now(),
             environment: environment.clone(),
         };
-        let unreadable = |error| opened.replay_error(config, error);
-        let (core, application) =
-            build(boot, &mut opened.storage.replay().map(|record| record.map_err(unreadable)))?;
+        let settings = &environment.directory;
+        let (core, application) = match build {
+            Build::FromAll(build) => {
+                let records = opened.records(settings).collect::<Result<_, _>>()?;
+                build(Boot { records, ..boot }).map_err(StartError::Core)?
+            }
+            Build::Streaming(build) => opened.replay(settings, |records| build(boot, records))?,
+        };
 
-        let observed = Observed { application, environment: environment.clone() };
+        let observed = settings.health.observe(application);
         Ok(Host::new(core, observed, config.max_requests + POSTED_COMMANDS_MAX))
     }
 
@@ -220,18 +205,10 @@ impl<S> OpenNode<S> {
         S: Storage<R>,
     {
         let Self { config, environment, opened, .. } = self;
-        let has_failed = matches!(opened.storage.save_mark().await, Err(StorageError::Failed(_)));
-        let warning = "the mark of the log cannot be saved: check the directory and the disk";
-        environment.set_warning("mark", has_failed.then(|| warning.to_owned()));
-
+        opened.keep_up(&environment.directory).await;
         environment.save_pins(&config.place());
         environment.update_warnings();
         environment.log_peer_changes();
-
-        // Keep some disk space reserved, so that the node can restart on a full disk.
-        if let Ok(Some(directory)) = DataDir::find(config.place()) {
-            directory.keep_reserve();
-        }
     }
 
     /// Makes the last records durable, unless the driver has failed.
@@ -241,18 +218,21 @@ impl<S> OpenNode<S> {
     {
         self.environment.save_pins(&self.config.place());
         driven?;
-
-        let storage = &self.opened.storage;
-        let closed = async {
-            storage.sync().await?;
-            storage.save_mark().await
-        };
-        match closed.await {
-            // A full disk loses nothing here, because unsynced records were never acknowledged.
-            Ok(()) | Err(StorageError::Full) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        self.opened.close().await
     }
+}
+
+/// Opens the storage, and lets the peers check the directory for a rollback.
+fn open_storage<S>(
+    directory: &OwnDirectory,
+    config: &Config,
+    environment: &Environment,
+    open: &mut Open<S>,
+) -> Result<(Opened<S>, Upkeep), StartError> {
+    let open = || open(config, environment);
+    let (opened, upkeep) = directory.open(&environment.directory, environment.runtime(), open)?;
+    environment.set_run(config, upkeep.run());
+    Ok((opened, upkeep))
 }
 
 /// Returns a future for the node's exit result, and the function that completes it. If the function
@@ -286,37 +266,7 @@ async fn run_until_rebuild(
     };
     tokio::select! {
         biased;
-        driven = driver => driven.map_err(|error| match error {
-            DriveError::Storage(error) => error.into(),
-            other => StorageError::failed(other).into(),
-        }),
+        driven = driver => Ok(driven?),
         () = rebuild => Err(StopError::WentBack),
     }
 }
-
-impl<P: Protocol, A: Application<P>> Application<P> for Observed<A> {
-    fn deliver(&mut self, delivery: P::Delivery) {
-        self.application.deliver(delivery);
-    }
-
-    fn deliver_to(&mut self, core: &mut P, now: Instant, delivery: P::Delivery) {
-        self.application.deliver_to(core, now, delivery);
-    }
-
-    fn event_to(&mut self, core: &mut P, now: Instant, event: P::Event) {
-        self.application.event_to(core, now, event);
-    }
-
-    fn storage_full(&mut self, is_full: bool) {
-        self.environment.set_warning(DISK_FULL, is_full.then(|| "the disk is full".to_owned()));
-        self.application.storage_full(is_full);
-    }
-
-    fn undecodable(&mut self, from: NodeId) {
-        self.environment.count_undecodable();
-        self.application.undecodable(from);
-    }
-}
-
-/// The extra queue capacity for `Running::post`, whose callers cannot wait for backpressure.
-pub const POSTED_COMMANDS_MAX: usize = 1 << 20;

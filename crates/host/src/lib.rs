@@ -3,13 +3,12 @@
 // The crate has two layers. `running` is the handle of one core: `launch` starts it, `directory`
 // opens its log, `listen`, `gate` and `pins` admit its peers, and `trials` checks writes during a
 // rolling upgrade. `host` runs several handles on one port, and has its own map of modules.
-// `settings`, `security`, `http` and `runtime` also serve other crates, through `internal`.
+// `settings`, `security` and `http` also serve other crates, through `internal`.
 mod barrier;
 mod caller;
 mod config;
 mod directory;
 mod environment;
-mod error;
 #[cfg(feature = "tracing")]
 mod events;
 mod gate;
@@ -22,7 +21,6 @@ mod launch;
 mod listen;
 mod pins;
 mod running;
-mod runtime;
 mod security;
 mod settings;
 mod status;
@@ -32,7 +30,6 @@ mod trials;
 pub use caller::Caller;
 pub use config::Config;
 pub use environment::{Boot, Environment};
-pub use error::{BoxError, StartError, StopError};
 #[cfg(feature = "grpc")]
 pub use host::GrpcService;
 #[cfg(feature = "websocket")]
@@ -44,11 +41,11 @@ pub use host::{
     Operable, PartConfig, PartStatus, verify_backup,
 };
 pub use quorate_core::{self, Bytes, Certainty, NodeId, ParseIdError, RequestError};
+pub use quorate_transport::directory::{BoxError, ConfigError, StartError, StopError};
 pub use quorate_transport::{self, Application};
 #[cfg(feature = "tls")]
 pub use quorate_transport::{TlsConfig, TlsStage};
 #[doc(hidden)]
 pub use quorate_wal::data_dir::OnRollback;
 pub use running::Running;
-pub use settings::ConfigError;
 pub use status::Status;

@@ -1,14 +1,15 @@
 //! Sets up the network of a node: its port, its certificates, and the gate that admits its peers.
 
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::ToSocketAddrs as _;
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, FutureExt as _, pending, ready};
+use futures::future::{BoxFuture, FutureExt as _};
 use quorate_core::Runtime as _;
-use quorate_transport::any_runtime::{AnyListener, AnyNetwork, AnyRuntime, AnyStream};
+use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::tcp;
 
+use crate::environment::Network;
 use crate::gate::PeerGate;
 use crate::security::Security;
 use crate::trials::own_program;
@@ -39,10 +40,14 @@ pub fn listen(
         gate.peers.lock().own_binary = Some(binary);
     }
 
-    let network = if config.is_local { runtime.with_network(NoNetwork) } else { runtime.clone() };
-    let (tcp, sockets) =
-        tcp::gated(network, settings, gate.clone()).map_err(|error| failed(error.source))?;
-    let environment = Environment::new(config, runtime.clone(), security.clone(), tcp, gate);
+    let (tcp, sockets) = tcp::gated(runtime.clone(), settings, gate.clone())
+        .map_err(|error| failed(error.source))?;
+    let environment = Environment::new(
+        config,
+        protocol,
+        runtime.clone(),
+        Network { security: security.clone(), tcp, gate },
+    );
     environment.set_peers(&config.peers);
 
     // A host does the following once for all its parts.
@@ -63,25 +68,6 @@ fn load_security(config: &Config) -> Result<Security, StartError> {
         return Ok(Security::load(tls, &[&config.node.to_string()])?);
     }
     Ok(config.part.as_ref().map(|part| part.security().clone()).unwrap_or_default())
-}
-
-/// The network of [`Config::local`], which makes and accepts no connection.
-struct NoNetwork;
-
-impl AnyNetwork for NoNetwork {
-    fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<AnyStream>> {
-        ready(Err(io::ErrorKind::Unsupported.into())).boxed()
-    }
-
-    fn listen(&self, address: SocketAddr) -> io::Result<(Box<dyn AnyListener>, SocketAddr)> {
-        Ok((Box::new(Self), address))
-    }
-}
-
-impl AnyListener for NoNetwork {
-    fn accept(&self) -> BoxFuture<'_, io::Result<(AnyStream, SocketAddr)>> {
-        pending().boxed()
-    }
 }
 
 /// Identifies this crate in the handshake, so that other users of the transport are refused. The

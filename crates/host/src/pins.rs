@@ -110,7 +110,7 @@ fn parse_line(line: &str) -> Option<(NodeId, Pin)> {
     Some((NodeId(node), Pin { number, accepted_at_millis }))
 }
 
-pub(crate) const FILE: &str = "PEERS";
+pub(crate) const FILE: &str = quorate_transport::directory::PEERS_FILE;
 
 const CORRUPT: &str = "the file PEERS is corrupt, or from a newer version: run that version, or \
                        delete the file, and start once with `accept_lost_records`";

@@ -127,19 +127,23 @@ impl<P, A> Running<P, A> {
         command: impl FnOnce(&mut P, &mut A, Instant) + Send + 'static,
     ) -> Result<(), RequestError> {
         let commands = &self.shared.node.commands;
-        match commands.with(|core, observed, now| command(core, &mut observed.application, now)) {
-            Ok(_) => Ok(()),
-            Err(CommandError::Full { .. }) => Err(RequestError::Full),
-            Err(_) => Err(RequestError::Stopped),
-        }
+        let queued =
+            commands.with(|core, observed, now| command(core, &mut observed.application, now));
+        queued.map(drop).map_err(CommandError::for_caller)
+    }
+
+    /// Returns a clone that does not keep the node running, for the node's own tasks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn downgrade(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), owner: None, host: None }
     }
 
     /// Spawns `task` on the runtime of the node or its host, and cancels it when the node stops.
     /// The handle that `task` receives does not keep the node running.
     pub fn spawn<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(Self) -> F) {
-        let weak = Self { shared: Arc::clone(&self.shared), owner: None, host: None };
         let ending = self.shared.node.ending.clone();
-        self.runtime().spawn(select(ending, task(weak).boxed()).map(drop));
+        self.runtime().spawn(select(ending, task(self.downgrade()).boxed()).map(drop));
     }
 
     #[doc(hidden)]

@@ -1,6 +1,5 @@
 //! Reads settings from TOML and the environment, for hosts, nodes and clients.
 
-mod error;
 #[cfg(feature = "toml")]
 mod file;
 mod reader;
@@ -8,6 +7,6 @@ mod reader;
 mod tls;
 mod value;
 
-pub use error::ConfigError;
+pub(crate) use quorate_transport::directory::ConfigError;
 pub use reader::Reader;
 pub use value::Value;

@@ -256,7 +256,7 @@ impl Transport for CoreFrames<'_> {
             }
             match TrialFrame::decode(&mut frame) {
                 Ok(frame) => self.environment.trials().handle_frame(from, frame),
-                Err(_) => self.environment.count_undecodable(),
+                Err(_) => self.environment.directory.health.count_undecodable(),
             }
         }
     }

@@ -37,18 +37,6 @@ async fn a_node_starts_again_at_once_with_its_records_and_another_seed() {
 }
 
 #[tokio::test]
-async fn a_local_node_has_a_locked_directory_and_no_port() {
-    let site = Site::new();
-    let config = Config::local(node_config(&site, 1, &[1]).data);
-    for count in 1..=2 {
-        let node = start(config.clone()).await.unwrap();
-        assert_eq!(add(&node, "tea").await, Ok(count));
-        assert_eq!(node.status().address.port(), 0);
-        assert!(matches!(start(config.clone()).await, Err(StartError::InUse { .. })));
-    }
-}
-
-#[tokio::test]
 async fn a_node_that_may_create_no_directory_starts_only_on_its_own() {
     let site = Site::new();
     let mut config = node_config(&site, 1, &[1]);

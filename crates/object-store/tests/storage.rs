@@ -1,8 +1,8 @@
 //! A log as a `Storage`.
 
 use futures::executor::block_on;
+use quorate::{Host, HostConfig};
 use quorate_core::{NodeId, Storage as _, StorageError, WriteId};
-use quorate_host::{Host, HostConfig};
 use quorate_object_store::{Bucket, Bytes};
 use quorate_sim::kit;
 use quorate_transactions::saga::{self, Definition, Outcome, SagaId, Sagas};

@@ -15,18 +15,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_host::internal::ambient_runtime;
+use links::{Answered, Kind, Links};
 use quorate_transport::TraceContext;
+use quorate_transport::any_runtime::ambient_runtime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use writer::Writer;
 
 use crate::codec;
 use crate::config::{COMMAND_BYTES_MAX, ConfigError};
 use crate::protocol::calls::{Answer, Mode, Operation};
 use crate::state::machine::Machine;
 use crate::state::query::Query;
-use links::{Answered, Kind, Links};
-use writer::Writer;
 
 pub use config::ClientConfig;
 pub use echo::settle_echoes;

@@ -60,7 +60,7 @@ pub use node::{Node, RequestKey};
 pub use protocol::cluster_id::ClusterId;
 pub use quorate_consensus::{self, Index, NodeId};
 pub use quorate_core::{self, Certainty, ParseIdError};
-pub use quorate_host::{self, Host, HostConfig};
+pub use quorate_host::{CustomPart, Host, HostConfig, Running};
 #[cfg(feature = "tls")]
 pub use quorate_transport::{TlsConfig, TlsStage};
 pub use state::deterministic::assert_deterministic;

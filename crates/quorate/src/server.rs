@@ -17,21 +17,22 @@ use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 
+use files::Files;
 use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use quorate_core::{Protocol, Runtime as _, Storage, Wire};
-use quorate_host::internal::{AnyRuntime, current_runtime};
+use quorate_host::internal::AnyRuntime;
 use quorate_transport::Application;
+use quorate_transport::any_runtime::current_runtime;
 use quorate_wal::data_dir::Upkeep;
-
-use crate::protocol::relay::Contact;
-use crate::{Config, StartError, StopError};
-use files::Files;
 use rollback::{Checked, OpenLog, open_checked};
 use running::Runner;
 use service::Backend;
+
+use crate::protocol::relay::Contact;
+use crate::{Config, StartError, StopError};
 
 pub(crate) use sockets::Sockets;
 

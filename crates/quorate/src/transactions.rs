@@ -56,6 +56,7 @@
 //! ```
 
 mod participant;
+mod sagas;
 
 pub use quorate_transactions::ledger::{Resource, TransactError};
 #[doc(no_inline)]

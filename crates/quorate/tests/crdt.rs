@@ -8,11 +8,12 @@ mod kinds;
 mod members;
 
 use futures::future::{join_all, try_join_all};
+use quorate::NodeId;
 use quorate::crdt::{Element, Replicated};
+use quorate::host::Config;
 use quorate_crdt::{LwwRegister, OrSet, PnCounter, Timestamp};
 use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};
-use quorate_host::{Config, NodeId};
 
 async fn start(site: &Site, id: u64, among: &[u64]) -> Replicated {
     Replicated::start(node_config(site, id, among)).await.unwrap()

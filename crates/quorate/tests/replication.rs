@@ -12,12 +12,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate::host::{RequestError, StartError};
+use quorate::host::{Config, RequestError, StartError};
 use quorate::replication::{ReadError, Replica, ReplicaConfig, Store};
 use quorate::{Node, StateMachine};
 use quorate_harness::wait_async::{ends, until};
 use quorate_harness::{Mount, Site};
-use quorate_host::Config;
 use quorate_replication::primary::{Index, Role, Roles};
 use quorate_replication::{Bytes, Certainty as _, Copies, NodeId};
 use serde::{Deserialize, Serialize};

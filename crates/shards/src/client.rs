@@ -145,7 +145,10 @@ impl<S> Client<S> {
     pub async fn recover(&self, plan: &RecoveryPlan) -> Result<(), ClientError> {
         let request = AdminRequest::Recover { code: plan.code };
         read_bytes(&self.inner, ADMIN_QUERY, request.to_bytes()).await?;
-        wait_for_end(plan, quorate_host::internal::ambient_runtime(), || self.plan_recovery()).await
+        wait_for_end(plan, quorate_transport::any_runtime::ambient_runtime(), || {
+            self.plan_recovery()
+        })
+        .await
     }
 
     /// Returns a client on the same connections for `status`, `health`, `add` and `remove`.

@@ -16,7 +16,6 @@ use futures::future::join_all;
 use quorate::Machine;
 use quorate::store::{Order, Store as _};
 use quorate_core::Wire as _;
-use quorate_host::internal::ambient_runtime;
 use quorate_redb::Redb;
 use quorate_shards::transactions::{
     Clock, Conflict, Error, Isolation, Rows, SystemSource, Timestamp, Transaction, Transactions,
@@ -24,6 +23,7 @@ use quorate_shards::transactions::{
 };
 use quorate_shards::{Client, KeyRange, Layout, Shards};
 use quorate_transactions::percolator::{ClientId, Lock, Owner, Write};
+use quorate_transport::any_runtime::ambient_runtime;
 
 use crate::cluster::{Cluster, Text, pause, run};
 

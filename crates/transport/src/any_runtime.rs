@@ -1,7 +1,11 @@
 //! A runtime without its type, so that the code of a node is compiled once for all runtimes. No
 //! part of the API.
 
+#[cfg(feature = "tokio")]
+mod ambient;
 mod network;
+#[cfg(feature = "wal")]
+mod offline;
 mod stream;
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -17,6 +21,8 @@ use quorate_core::{Instant, Runtime, Timer, system};
 
 use crate::socket::Lookup;
 
+#[cfg(feature = "tokio")]
+pub use self::ambient::{ambient_runtime, background_runtime, current_runtime};
 pub use self::network::{AnyListener, AnyNetwork};
 pub use self::stream::AnyStream;
 
@@ -43,9 +49,17 @@ impl AnyRuntime {
     pub fn new<R: Runtime>(runtime: R) -> Self {
         Self {
             is_simulated: runtime.simulated_random().is_some(),
-            executor: Arc::new(runtime.clone()),
-            network: Arc::new(network::OfRuntime(runtime)),
             lookup: Some(crate::socket::lookup_of::<R>),
+            ..Self::of(Arc::new(runtime.clone()), Arc::new(network::OfRuntime(runtime)))
+        }
+    }
+
+    fn of(executor: Arc<dyn Executor>, network: Arc<dyn AnyNetwork>) -> Self {
+        Self {
+            executor,
+            network,
+            lookup: None,
+            is_simulated: false,
             #[cfg(feature = "tokio")]
             context: tokio::runtime::Handle::try_current().ok(),
             #[cfg(feature = "tokio")]
@@ -57,8 +71,7 @@ impl AnyRuntime {
 
     /// Returns `Tokio` without a fixed runtime: each call uses the one that `find_context` returns.
     #[cfg(feature = "tokio")]
-    #[must_use]
-    pub fn unbound(find_context: fn() -> Option<tokio::runtime::Handle>) -> Self {
+    fn unbound(find_context: fn() -> Option<tokio::runtime::Handle>) -> Self {
         Self { context: None, find_context, ..Self::new(crate::Tokio) }
     }
 
@@ -140,6 +153,17 @@ impl AnyRuntime {
         }))?;
         let outcome = outcome.await.map_err(|_| io::Error::other("the runtime has ended"))?;
         Ok(outcome.unwrap_or_else(|panic| resume_unwind(panic)))
+    }
+
+    /// Runs `task` on a new thread, where it may block, in the context of this runtime.
+    #[cfg(feature = "wal")]
+    pub fn spawn_thread(&self, task: BoxFuture<'static, ()>) -> io::Result<()> {
+        let builder = thread::Builder::new().name("quorate-user".to_owned());
+        #[cfg(feature = "tokio")]
+        if let Some(context) = self.context.clone() {
+            return builder.spawn(move || context.block_on(task)).map(drop);
+        }
+        builder.spawn(|| futures::executor::block_on(task)).map(drop)
     }
 
     /// Returns the first IP address of `host:port`, for a listener.

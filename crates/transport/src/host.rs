@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::channel::oneshot;
-use quorate_core::{Certainty, Instant, Protocol};
+use quorate_core::{Certainty, Instant, Protocol, RequestError};
 use thiserror::Error;
 
 use crate::queue::{PushError, Queue};
@@ -111,6 +111,18 @@ pub enum CommandError {
 impl Certainty for CommandError {
     fn is_definite(&self) -> bool {
         true
+    }
+}
+
+impl CommandError {
+    /// Returns the error for the caller of a request whose command was not queued.
+    #[must_use]
+    pub fn for_caller(self) -> RequestError {
+        match self {
+            Self::Full { .. } => RequestError::Full,
+            Self::Closed => RequestError::Stopped,
+            Self::Held => RequestError::NotReady { reason: self.to_string() },
+        }
     }
 }
 

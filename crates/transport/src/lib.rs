@@ -22,6 +22,8 @@ mod backoff;
 mod batch;
 mod callers;
 mod clock;
+#[cfg(feature = "wal")]
+pub mod directory;
 mod driver;
 mod frame;
 mod home;

@@ -1,7 +1,7 @@
 //! The driver of an executor, which runs its tasks as futures.
 
-#[cfg(feature = "hosted")]
-pub(crate) mod part;
+#[cfg(feature = "directory")]
+pub mod host;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -86,8 +86,8 @@ pub struct Sagas(Link);
 #[derive(Clone, Debug)]
 enum Link {
     Driver(Handle<Executor, Dispatcher>),
-    #[cfg(feature = "hosted")]
-    Part(quorate_host::Running<Executor, Dispatcher>),
+    #[cfg(feature = "directory")]
+    Runner(std::sync::Arc<dyn host::Runner>),
 }
 
 /// Why [`Sagas`] cannot start. Nothing has run, and nothing was written.
@@ -109,8 +109,11 @@ struct Attempt {
     reply: Reply,
 }
 
-/// Passes tasks to the attempts, and outcomes to the callers that wait for them.
-pub(crate) struct Dispatcher {
+/// The application of an [`Executor`]. It passes tasks to the attempts, and outcomes to the callers
+/// that wait for them.
+#[derive(Debug)]
+#[cfg_attr(not(feature = "directory"), expect(unreachable_pub, reason = "only hosts name it"))]
+pub struct Dispatcher {
     slots: Slots,
     /// The tasks that have got a slot.
     tasks: mpsc::UnboundedSender<Task>,
@@ -191,8 +194,7 @@ impl Sagas {
     ) -> Result<Outcome, CallError<StartError>> {
         let name = name.to_owned();
         let input = input.into();
-        #[cfg(feature = "hosted")]
-        self.check_release().await?;
+        self.check_start().await?;
 
         self.run_to_outcome(id, move |executor, now| executor.start(now, id, &name, input)).await
     }
@@ -234,8 +236,7 @@ impl Sagas {
     ) -> Result<(), CallError<StartError>> {
         let name = name.to_owned();
         let input = input.into();
-        #[cfg(feature = "hosted")]
-        self.check_release().await?;
+        self.check_start().await?;
 
         self.run_durably(move |executor, now| executor.submit(now, id, &name, input).map(drop))
             .await
@@ -314,10 +315,7 @@ impl Sagas {
         &self,
         command: impl FnOnce(&mut Executor, Instant) -> Result<T, E> + Send + 'static,
     ) -> Result<T, CallError<E>> {
-        #[cfg(feature = "hosted")]
-        if let Link::Part(running) = &self.0
-            && running.environment().rollback().is_some()
-        {
+        if self.0.obstacle().await.is_some() {
             // The command would be lost when the newest directory returns.
             return Err(QueueError::Held.into());
         }
@@ -332,17 +330,32 @@ impl Sagas {
         recorded.await.map_err(|_| CallError::Ended)?;
         Ok(answer)
     }
+
+    async fn check_start(&self) -> Result<(), CallError<StartError>> {
+        match self.0.obstacle().await {
+            Some(reason) => Err(CallError::Refused(StartError::NotReady { reason })),
+            None => Ok(()),
+        }
+    }
 }
 
 impl Link {
+    async fn obstacle(&self) -> Option<String> {
+        match self {
+            Self::Driver(_) => None,
+            #[cfg(feature = "directory")]
+            Self::Runner(runner) => runner.obstacle().await,
+        }
+    }
+
     async fn with<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut Executor, &mut Dispatcher, Instant) -> T + Send + 'static,
     ) -> Result<T, QueueError> {
         match self {
             Self::Driver(handle) => handle.with(command)?.await,
-            #[cfg(feature = "hosted")]
-            Self::Part(running) => running.with(command).await.map_err(part::queue_error),
+            #[cfg(feature = "directory")]
+            Self::Runner(runner) => host::call(&**runner, command).await.map_err(host::queue_error),
         }
     }
 
@@ -352,8 +365,8 @@ impl Link {
     ) -> Result<(), QueueError> {
         match self {
             Self::Driver(handle) => handle.with(command).map(drop),
-            #[cfg(feature = "hosted")]
-            Self::Part(running) => running.post(command).map_err(part::queue_error),
+            #[cfg(feature = "directory")]
+            Self::Runner(runner) => runner.post(Box::new(command)).map_err(host::queue_error),
         }
     }
 }
@@ -370,6 +383,12 @@ impl Dispatcher {
             is_storage_full: false,
         };
         (dispatcher, queue)
+    }
+
+    /// Ends the waits for outcomes, because no further step will run.
+    #[cfg(feature = "directory")]
+    pub fn dismiss_callers(&mut self) {
+        self.outcomes.clear();
     }
 
     /// Adds a caller that waits for the outcome of `id`.

@@ -11,6 +11,7 @@ use super::{Config, Task};
 /// # Invariants
 ///
 /// A lane is in `turns`, once, exactly if it has a waiting task and is below its limit.
+#[derive(Debug)]
 pub(super) struct Slots {
     free: usize,
     max_per_lane: usize,
@@ -74,7 +75,7 @@ impl Slots {
 }
 
 /// One step of one definition.
-#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 struct LaneId {
     definition: u128,
     /// The index of the step in a graph, or the hash of its name in a function.
@@ -93,7 +94,7 @@ impl LaneId {
 }
 
 /// The tasks of one step of one definition, across all sagas.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Lane {
     running: usize,
     waiting: VecDeque<Task>,

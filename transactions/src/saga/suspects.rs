@@ -147,8 +147,7 @@ impl Executor {
     }
 
     /// Ends the count of each running saga, because this stop is no crash.
-    #[cfg(feature = "hosted")]
-    pub(crate) fn note_clean_stop(&mut self) {
+    pub fn note_clean_stop(&mut self) {
         let running = self.open.iter().filter(|(id, saga)| {
             let has_work = saga.active_count > 0 || saga.function.is_turning;
             has_work && saga.halt.is_none() && !self.suspects.is_waiting(**id)

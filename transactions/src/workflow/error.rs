@@ -1,7 +1,7 @@
 //! The errors for the callers of sagas.
 
 use quorate_core::Certainty;
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 use quorate_transport::CallError;
 
 use super::{Cause, Failed};
@@ -68,7 +68,7 @@ pub enum Error {
     Unavailable(Box<dyn std::error::Error + Send + Sync>),
 }
 
-#[cfg(feature = "hosted")]
+#[cfg(feature = "directory")]
 impl Error {
     pub(super) fn of_call<E: Into<Self> + std::error::Error>(error: CallError<E>) -> Self {
         match error {

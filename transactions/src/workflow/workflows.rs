@@ -1,31 +1,27 @@
 //! Runs functions on a directory.
 
-use std::future::pending;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::channel::oneshot;
-use futures::future::{Either, select};
-use quorate_core::Runtime as _;
-use quorate_host::Host;
-use quorate_host::internal::{AnyRuntime, Kind, Members, current_runtime};
+use quorate_core::Runtime;
+use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::directory;
 
 use super::internal::{Registry, result_of, saga_id};
 use super::{Config, Error, Functions, Handle, StartError, Status, StopError, TraceContext, Value};
-use crate::saga::flow::{Reply, Start};
+use crate::saga::flow::Start;
+use crate::saga::host::{self, Host, Launch, Runner};
 use crate::saga::record::Change;
-use crate::saga::run::part::{self, Hosted, SagasPart};
-use crate::saga::{self, Executor, Failure, SagaId, Sagas, Task};
+use crate::saga::{Executor, SagaId, Sagas};
 
 /// Runs sagas on a directory, and starts and inspects them. It is a handle, and cheap to clone.
 /// Dropping the last one stops it. The [module](super) begins with an example.
 ///
-/// The log has threads of its own. Functions and steps are tasks on the tokio runtime of the caller
-/// of [`start`](Self::start), or on a background one if there is none.
+/// The log has threads of its own. Functions and steps are tasks on the runtime of the caller.
 #[derive(Clone, Debug)]
 #[must_use = "the sagas stop when the last handle is dropped"]
 pub struct Workflows {
-    running: Hosted,
+    runner: Arc<dyn Runner>,
     registry: Arc<Registry>,
     pub(super) max_value_bytes: usize,
     trace: Option<TraceContext>,
@@ -34,19 +30,34 @@ pub struct Workflows {
 impl Workflows {
     /// Opens a directory, and continues its open sagas. `config` is a path, or a [`Config`].
     ///
+    /// Functions and steps run on the tokio runtime of the caller, or on a background one if there
+    /// is none.
+    ///
     /// # Errors
     ///
     /// [`StartError`] if a setting or a name is invalid, or the directory is in use, corrupt, or
     /// has another kind of log.
+    #[cfg(feature = "tokio")]
     pub async fn start<S: Send + Sync + 'static>(
         config: impl Into<Config>,
         functions: Functions<S>,
     ) -> Result<Self, StartError> {
-        let config = config.into();
-        let mut directory = quorate_host::Config::local(config.data);
-        directory.creates_directory = config.creates_directory;
-        directory.accept_lost_records = config.accept_lost_records;
-        Self::launch(directory, config.sagas, functions.into_registry().map_err(invalid)?).await
+        let runtime = quorate_transport::any_runtime::current_runtime();
+        Self::launch(runtime.map_err(StartError::Thread)?, config.into(), functions).await
+    }
+
+    /// Like `start`, and runs functions and steps on `runtime`, such as `quorate_transport::Smol`.
+    ///
+    /// # Errors
+    ///
+    /// As for `start`. A simulated runtime is refused, because the log has threads. For virtual
+    /// time, use [`on`](Self::on) with a simulated host.
+    pub async fn start_on<S: Send + Sync + 'static>(
+        runtime: impl Runtime,
+        config: impl Into<Config>,
+        functions: Functions<S>,
+    ) -> Result<Self, StartError> {
+        Self::launch(AnyRuntime::new(runtime), config.into(), functions).await
     }
 
     /// Runs sagas as the part `name` of `host`, whose peers notice an old copy of the directory.
@@ -58,19 +69,17 @@ impl Workflows {
     /// # Errors
     ///
     /// See [`StartError`].
-    pub async fn on<S: Send + Sync + 'static>(
-        host: &Host,
+    pub async fn on<S: Send + Sync + 'static, Marker>(
+        host: &impl Host<Marker>,
         name: &str,
         functions: Functions<S>,
     ) -> Result<Self, StartError> {
         let registry = functions.into_registry().map_err(invalid)?;
-        let opening = host.open_part(name, KIND).await?;
-        let mut config = Config::new("").sagas;
-        let directory = part::read_settings(opening.part(), &mut config)?;
-
-        let workflows = Self::launch(directory, config, registry).await?;
-        let running = workflows.running.attach(opening, SagasPart::default()).await?;
-        Ok(Self { running, ..workflows })
+        let config = Config::new("").sagas;
+        let max_value_bytes = config.max_output_bytes;
+        let launch = Launch::of_functions(config, Arc::clone(&registry));
+        let runner = host.start_sagas(name, launch).await?;
+        Ok(Self { runner, registry, max_value_bytes, trace: None })
     }
 
     /// Returns a clone whose new sagas pass a W3C trace on to their [steps](super::Step::trace).
@@ -150,14 +159,20 @@ impl Workflows {
     #[doc(alias = "health")]
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        self.running.status().warnings
+        self.runner.warnings()
     }
 
     /// Drops the running attempts, and waits until the directory is free. The next start repeats
     /// these attempts. Any other end counts towards `max_crashes`.
     pub async fn stop(&self) {
-        _ = self.running.at_once(|executor, _| executor.note_clean_stop()).await;
-        self.running.stop().await;
+        // The sender is dropped once the command has run, or at once if the executor has stopped.
+        let (noting, noted) = oneshot::channel::<()>();
+        _ = self.runner.post(Box::new(|executor, _, _| {
+            executor.note_clean_stop();
+            drop(noting);
+        }));
+        _ = noted.await;
+        self.runner.stop().await;
     }
 
     /// Waits until the sagas have stopped.
@@ -166,24 +181,24 @@ impl Workflows {
     ///
     /// [`StopError`] if the disk has failed.
     pub async fn stopped(&self) -> Result<(), StopError> {
-        self.running.stopped().await
+        self.runner.stopped().await
     }
 
     pub(super) fn sagas(&self) -> Sagas {
-        Sagas::hosted(self.running.clone())
+        Sagas::run_by(Arc::clone(&self.runner))
     }
 
     pub(super) async fn read<T: Send + 'static>(
         &self,
         query: impl FnOnce(&Executor) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let answer = self.running.with(|executor, _, _| query(executor)).await;
+        let answer = host::call(&*self.runner, |executor, _, _| query(executor)).await;
         answer.map_err(|error| Error::Unavailable(error.into()))
     }
 
     /// Refuses a write that would wait until the disk has room.
     pub(super) fn check_disk(&self) -> Result<(), Error> {
-        if self.running.environment().is_disk_full() {
+        if self.runner.is_disk_full() {
             return Err(Error::Unavailable(
                 "the disk is full, or cannot be written: see `problems`".into(),
             ));
@@ -191,31 +206,27 @@ impl Workflows {
         Ok(())
     }
 
-    async fn launch(
-        directory: quorate_host::Config,
-        mut config: saga::Config,
-        registry: Arc<Registry>,
+    async fn launch<S: Send + Sync + 'static>(
+        runtime: AnyRuntime,
+        config: Config,
+        functions: Functions<S>,
     ) -> Result<Self, StartError> {
-        config.definitions = registry.definitions();
-        let saga::Config { attempt_timeout, max_output_bytes, .. } = config;
-        let (running, queue) = part::start_executor(directory, KIND.name, config).await?;
+        directory::check_real_time(&runtime)?;
+        let registry = functions.into_registry().map_err(invalid)?;
+        let max_value_bytes = config.sagas.max_output_bytes;
+        let launch = Launch::of_functions(config.sagas, Arc::clone(&registry));
 
-        let own = running.runtime().clone();
-        let of_user = if own.is_simulated() { Ok(own.clone()) } else { current_runtime() };
-        let of_user = of_user.map_err(StartError::Thread)?;
-        let spawner = Spawner { registry: Arc::clone(&registry), own, of_user, attempt_timeout };
-        running.spawn(|running| async move {
-            part::serve(&running, queue, |task| spawner.perform(task)).await;
-        });
-        running.spawn(follow_wall_clock);
-
-        Ok(Self { running, registry, max_value_bytes: max_output_bytes, trace: None })
+        let mut settings = directory::Config::new(config.data, launch.kind());
+        settings.creates_directory = config.creates_directory;
+        settings.accept_lost_records = config.accept_lost_records;
+        let runner = super::directory::start(settings, launch, runtime).await?;
+        Ok(Self { runner, registry, max_value_bytes, trace: None })
     }
 
     fn prepare(&self, name: &str, id: &str, input: impl Value) -> Result<Start, Error> {
         let input = self.registry.encode_input(name, input, self.max_value_bytes)?;
         self.check_disk()?;
-        Ok(Start::new(id, self.running.runtime().random(), input, self.trace.as_ref()))
+        Ok(Start::new(id, self.runner.runtime().random(), input, self.trace.as_ref()))
     }
 
     /// Compares a start with the first one of its id, once that is durable. The executor takes each
@@ -234,75 +245,6 @@ impl Workflows {
     }
 }
 
-/// Runs each task on the runtime of the user. Timeouts run on the own one, which no step can block.
-struct Spawner {
-    registry: Arc<Registry>,
-    own: AnyRuntime,
-    of_user: AnyRuntime,
-    attempt_timeout: Duration,
-}
-
-impl Spawner {
-    async fn perform(&self, task: Task) -> Reply {
-        let timeout = (!task.is_turn()).then(|| task.timeout().unwrap_or(self.attempt_timeout));
-        let registry = Arc::clone(&self.registry);
-        let (mut sender, reply) = oneshot::channel();
-
-        self.of_user.spawn(async move {
-            #[cfg(feature = "tracing")]
-            let span = span_of(&task);
-            let work = registry.perform(task);
-            #[cfg(feature = "tracing")]
-            let work = tracing::Instrument::instrument(work, span);
-
-            // A timeout or a stop drops the receiver, which ends the attempt.
-            let work = std::pin::pin!(work);
-            if let Either::Right((reply, _)) = select(sender.cancellation(), work).await {
-                _ = sender.send(reply);
-            }
-        });
-
-        let reply = match timeout {
-            Some(timeout) => self.own.within(timeout, reply).await,
-            None => Some(reply.await),
-        };
-        match reply {
-            Some(Ok(reply)) => reply,
-            // The runtime of the user has ended. That is a crash, and no failure of the step.
-            Some(Err(oneshot::Canceled)) => pending().await,
-            None => Reply::Attempt(Err(Failure::TimedOut)),
-        }
-    }
-}
-
-#[cfg(feature = "tracing")]
-fn span_of(task: &Task) -> tracing::Span {
-    let Some(start) = task.start().filter(|_| !task.is_turn()) else {
-        return tracing::Span::none();
-    };
-    tracing::info_span!(
-        "attempt",
-        saga = start.id,
-        definition = task.definition(),
-        step = task.step(),
-        is_undo = task.is_undo(),
-        attempt = task.attempt(),
-        trace_id = start.trace_id(),
-        parent_span_id = start.parent_span_id(),
-    )
-}
-
-async fn follow_wall_clock(running: Hosted) {
-    loop {
-        running.runtime().sleep(Duration::from_secs(1)).await;
-        let clock = part::read_clock(running.runtime());
-        // If the queue is full, the next second has another try.
-        _ = running.post(move |executor, _, _| executor.set_clock(clock));
-    }
-}
-
 fn invalid(reason: &str) -> StartError {
     StartError::Invalid { key: "functions", reason: reason.to_owned() }
 }
-
-const KIND: Kind = Kind { name: "workflows", members: Members::Local };

@@ -1,13 +1,16 @@
 //! The handle of a coordinator on a directory.
 
+use std::pin::pin;
 use std::time::Duration;
 
-use futures::StreamExt as _;
-use futures::channel::mpsc;
-use futures::future::try_join_all;
-use quorate_host::Running;
+use futures::channel::{mpsc, oneshot};
+use futures::future::{select, try_join_all};
+use futures::{FutureExt as _, StreamExt as _};
+use quorate_core::{Instant, Runtime, Timer as _};
+use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::directory::{self, Runner};
 
-use super::dispatcher::{Dispatcher, attempt};
+use super::dispatcher::{Caller, Dispatcher, attempt};
 use super::protocol::{Core, Enlisted};
 use super::{Branch, CommitError, Config, Problem, RequestError, StartError, StopError, Xid};
 use crate::Decision;
@@ -15,8 +18,8 @@ use crate::Decision;
 /// Commits work in several [resources](super::Resource), or in none. Cheap to clone.
 ///
 /// It has a log in a directory, and opens no port. Resources are called on a thread of its own,
-/// within the tokio runtime of [`start`](Self::start) if there is one. That runtime needs timers,
-/// and must outlive it. Dropping the last clone stops it. The [module](super) has the manual.
+/// within the tokio runtime of its start if there is one. That runtime must outlive it. Dropping
+/// the last clone stops it. The [module](super) has the manual.
 ///
 /// # Examples
 ///
@@ -33,7 +36,7 @@ use crate::Decision;
 #[derive(Clone, Debug)]
 #[doc(alias = "transaction manager")]
 pub struct Coordinator {
-    running: Running<Core, Dispatcher>,
+    runner: Runner<Core, Dispatcher>,
     timeout: Duration,
 }
 
@@ -57,28 +60,41 @@ impl Coordinator {
     /// # Errors
     ///
     /// [`StartError`] if a setting is invalid, or the directory is in use or corrupt.
+    #[cfg(feature = "tokio")]
     pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_on(quorate_transport::Tokio, config).await
+    }
+
+    /// Like `start`, for resources that use `runtime`, such as `quorate_transport::Smol`.
+    ///
+    /// # Errors
+    ///
+    /// As for `start`. A simulated runtime is refused, because the log has threads.
+    pub async fn start_on(runtime: impl Runtime, config: Config) -> Result<Self, StartError> {
+        let runtime = AnyRuntime::new(runtime);
+        directory::check_real_time(&runtime)?;
         let mut settings = config.check()?;
         let timeout = config.timeout;
-        let mut host = quorate_host::Config::local(&config.data);
-        host.creates_directory = config.creates_directory;
-        host.accept_lost_records = config.accept_lost_records;
-        // The core limits each resource. The callers of one that hangs must not take all turns.
-        host.max_requests = 1 << 20;
+        let mut place = directory::Config::new(&config.data, "xa");
+        place.creates_directory = config.creates_directory;
+        place.accept_lost_records = config.accept_lost_records;
 
         let (sender, jobs) = mpsc::unbounded();
-        let running = Running::start_streaming(host, "xa", move |boot, records| {
-            settings.seed = boot.seed;
-            let core = Core::new(settings, records, boot.now)?;
-            Ok((core, Dispatcher::new(config, sender, boot.environment)))
-        })
-        .await?;
+        let runner = Runner::start(place, move |start| {
+            settings.seed = start.runtime.random();
+            let core = Core::new(settings, start.records, start.runtime.now())?;
+            Ok((core, Dispatcher::new(config, sender, start.health.clone())))
+        });
+        let runner = runner.await?;
 
-        running.spawn_for_user(|running| async move {
-            jobs.for_each_concurrent(None, |job| job.run(&running, timeout)).await;
-        })?;
-        running.each_second(|core, dispatcher, _| dispatcher.warn(core));
-        Ok(Self { running, timeout })
+        let weak = runner.downgrade();
+        let call_resources = async move {
+            let calls = jobs.for_each_concurrent(None, |job| job.run(&weak, timeout));
+            select(pin!(weak.stopped()), pin!(calls)).await;
+        };
+        runtime.spawn_thread(call_resources.boxed()).map_err(StartError::Thread)?;
+        runner.runtime().spawn(keep_warning(runner.downgrade()));
+        Ok(Self { runner, timeout })
     }
 
     /// Commits all of 1 to 255 `branches`, or none.
@@ -93,7 +109,7 @@ impl Coordinator {
     pub async fn commit(&self, branches: impl Into<Vec<Branch>>) -> Result<(), CommitError> {
         let mut branches = branches.into();
         let enlisted = try_join_all(branches.iter_mut().map(|it| self.enlist(it))).await?;
-        let committed = self.running.request(|core, dispatcher, now, caller| {
+        let committed = self.request(|core, dispatcher, now, caller| {
             dispatcher.await_commit(core.begin(now, enlisted), branches, caller);
         });
         committed.await?
@@ -108,7 +124,7 @@ impl Coordinator {
     ///
     /// `Refused` if the transaction is not listed, or has the opposite decision.
     pub async fn resolve(&self, xid: Xid, decision: Decision) -> Result<(), RequestError> {
-        let resolved = self.running.request(move |core, dispatcher, now, caller| {
+        let resolved = self.request(move |core, dispatcher, now, caller| {
             dispatcher.await_command(core.resolve(now, xid, decision), caller);
         });
         resolved.await
@@ -121,7 +137,7 @@ impl Coordinator {
     ///
     /// `Refused` if the transaction has no decision, or if its caller still waits.
     pub async fn forget(&self, xid: Xid) -> Result<(), RequestError> {
-        let forgotten = self.running.request(move |core, dispatcher, _, caller| {
+        let forgotten = self.request(move |core, dispatcher, _, caller| {
             dispatcher.await_command(core.forget(xid), caller);
         });
         forgotten.await
@@ -133,8 +149,8 @@ impl Coordinator {
     ///
     /// [`RequestError`] if the coordinator has stopped.
     pub async fn status(&self) -> Result<Status, RequestError> {
-        let warnings = self.running.status().warnings;
-        let status = self.running.with(|core, _, _| Status {
+        let warnings = self.runner.warnings();
+        let status = self.runner.with(|core, _, _| Status {
             log: core.log(),
             unfinished: core.unfinished(),
             problems: core.problems(),
@@ -146,7 +162,7 @@ impl Coordinator {
     /// Stops the coordinator for all clones, and waits until its directory is free. Prepared
     /// branches keep their locks until the next start, so await your commits first.
     pub async fn stop(&self) {
-        self.running.stop().await;
+        self.runner.stop().await;
     }
 
     /// Waits until the coordinator has ended.
@@ -155,14 +171,42 @@ impl Coordinator {
     ///
     /// [`StopError`] if its disk has failed. Start it again to finish the prepared branches.
     pub async fn stopped(&self) -> Result<(), StopError> {
-        self.running.stopped().await
+        self.runner.stopped().await
+    }
+
+    /// Runs `command`, and waits until the dispatcher has answered its caller.
+    async fn request<T: Send + 'static>(
+        &self,
+        command: impl FnOnce(&mut Core, &mut Dispatcher, Instant, Caller<T>) + Send + 'static,
+    ) -> Result<T, RequestError> {
+        let (caller, answer) = oneshot::channel();
+        let (beginning, begun) = oneshot::channel();
+        self.runner.post(|core, dispatcher, now| {
+            _ = beginning.send(());
+            command(core, dispatcher, now, Caller(caller));
+        })?;
+
+        match answer.await {
+            Ok(answer) => answer,
+            Err(_) if begun.await.is_err() => Err(RequestError::Stopped),
+            Err(_) => Err(RequestError::unknown("the node has stopped during the request")),
+        }
     }
 
     async fn enlist(&self, branch: &mut Branch) -> Result<Enlisted, CommitError> {
         let resource = branch.resource.clone();
-        match attempt(self.timeout, branch.work.receipt()).await {
+        match attempt(self.runner.runtime(), self.timeout, branch.work.receipt()).await {
             Ok(receipt) => Ok(Enlisted { resource, receipt }),
             Err(cause) => Err(CommitError::Aborted { resource, cause }),
         }
+    }
+}
+
+/// Reports the first problem of the core once a second.
+async fn keep_warning(runner: Runner<Core, Dispatcher>) {
+    loop {
+        runner.runtime().sleep(Duration::from_secs(1)).await;
+        // If the queue is full, skip this tick.
+        _ = runner.post(|core, dispatcher, _| dispatcher.warn(core));
     }
 }

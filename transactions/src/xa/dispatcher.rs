@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::channel::mpsc::UnboundedSender;
+use futures::channel::oneshot;
 use quorate_core::Instant;
-use quorate_host::internal::ambient_runtime;
-use quorate_host::{Application, Caller, Environment, Running};
+use quorate_transport::Application;
+use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::directory::{Health, Runner};
 
 use super::branch::AnyResource;
 use super::error::refused;
@@ -25,8 +27,11 @@ pub(super) struct Dispatcher {
     jobs: UnboundedSender<Job>,
     commits: BTreeMap<Xid, Commit>,
     operators: VecDeque<Caller<()>>,
-    environment: Environment,
+    health: Health,
 }
+
+/// A caller that waits for a `T`. If it is dropped, the outcome is unknown.
+pub(super) struct Caller<T>(pub(super) oneshot::Sender<Result<T, RequestError>>);
 
 /// Code of the user, which must not run on the thread of the log.
 pub(super) enum Job {
@@ -43,17 +48,13 @@ struct Commit {
 }
 
 impl Dispatcher {
-    pub(super) fn new(
-        config: Config,
-        jobs: UnboundedSender<Job>,
-        environment: Environment,
-    ) -> Self {
+    pub(super) fn new(config: Config, jobs: UnboundedSender<Job>, health: Health) -> Self {
         Self {
             resources: config.resources.into_iter().map(|it| (it.name().to_owned(), it)).collect(),
             jobs,
             commits: BTreeMap::new(),
             operators: VecDeque::new(),
-            environment,
+            health,
         }
     }
 
@@ -84,7 +85,7 @@ impl Dispatcher {
 
     /// Makes the first problem a warning, which the feature `tracing` logs.
     pub(super) fn warn(&self, core: &Core) {
-        self.environment.set_warning("xa", core.problems().first().map(ToString::to_string));
+        self.health.set_warning("xa", core.problems().first().map(ToString::to_string));
     }
 
     fn handle_answer(
@@ -153,24 +154,34 @@ impl Application<Core> for Dispatcher {
     }
 }
 
+impl<T> Caller<T> {
+    fn answer(self, outcome: Result<T, RequestError>) {
+        // The caller may have dropped its future.
+        _ = self.0.send(outcome);
+    }
+}
+
 impl Job {
     /// Runs the job, and hands its result to the core unless that has stopped.
-    pub(super) async fn run(self, running: &Running<Core, Dispatcher>, timeout: Duration) {
+    pub(super) async fn run(self, runner: &Runner<Core, Dispatcher>, timeout: Duration) {
         let report = |call, answer| {
-            _ = running.post(|core, this, now| this.handle_answer(core, now, call, answer));
+            _ = runner.post(|core, this, now| this.handle_answer(core, now, call, answer));
         };
         match self {
             Self::Prepare { call, branch } => {
-                let answer = attempt(timeout, branch.work.prepare(call.xid)).await;
+                let answer =
+                    attempt(runner.runtime(), timeout, branch.work.prepare(call.xid)).await;
                 report(call, answer.map(|()| BranchState::Pending));
             }
             Self::Call { call, resource } => {
-                let answer = attempt(timeout, resource.call(&call)).await;
+                let answer = attempt(runner.runtime(), timeout, resource.call(&call)).await;
                 report(call, answer);
             }
             Self::Scan { name, resource } => {
-                let listed = attempt(timeout, resource.scan()).await.map_err(|it| it.to_string());
-                _ = running.post(move |core, _, now| core.handle_scan(now, &name, listed));
+                let listed = attempt(runner.runtime(), timeout, resource.scan())
+                    .await
+                    .map_err(|it| it.to_string());
+                _ = runner.post(move |core, _, now| core.handle_scan(now, &name, listed));
             }
             Self::Discard(branches) => {
                 // A panic in a destructor must not end the other jobs.
@@ -182,11 +193,11 @@ impl Job {
 
 /// Awaits a call of a resource. A timeout and a panic become errors.
 pub(super) async fn attempt<T>(
+    timer: &AnyRuntime,
     timeout: Duration,
     call: impl Future<Output = Result<T, BoxError>>,
 ) -> Result<T, BoxError> {
-    // The timers of the node's own runtime would panic after a stop.
-    match AssertUnwindSafe(ambient_runtime().within(timeout, call)).catch_unwind().await {
+    match AssertUnwindSafe(timer.within(timeout, call)).catch_unwind().await {
         Ok(Some(answer)) => answer,
         Ok(None) => {
             let message = format!("no answer within {} ms", timeout.as_millis());

@@ -106,8 +106,8 @@ fn settings_of_transports_are_valid_or_refused() {
 fn settings_of_nodes_are_valid_or_refused() {
     let files = json!({"domain": "d", "authorities": "a", "certificate": "c", "key": "k"});
     let required = json!({"node": 1, "data": "d", "peers": {"1": ADDRESS}, "tls": files});
-    let mut host = quorate_host::Config::new(N1, "d", [(N1, ADDRESS)]);
-    host.tls = Some(quorate_host::TlsConfig::new("d", "a", "c", "k"));
+    let mut host = quorate::host::Config::new(N1, "d", [(N1, ADDRESS)]);
+    host.tls = Some(quorate::TlsConfig::new("d", "a", "c", "k"));
     let mut node = quorate::Config::new(N1, "d", [(N1, ADDRESS)]);
     node.tls = host.tls.clone();
     let mut parts = quorate::HostConfig::new(N1, "d", [(N1, ADDRESS)]);
@@ -162,7 +162,7 @@ fn an_error_names_the_invalid_setting() {
         (error::<quorate::Config>(node("heartbeat_interval", "1h")), "heartbeat"),
         (error::<quorate::Config>(json!({"node": 1})), "`data` is missing"),
         (error::<quorate::ClientConfig>(json!({"addresses": []})), "addresses"),
-        (error::<quorate_host::Config>(node("cluster", "a b")), "cluster"),
+        (error::<quorate::host::Config>(node("cluster", "a b")), "cluster"),
         (error::<MemberConfig>(json!({"address": ADDRESS})), "`name` or `node`"),
         (error::<primary::Config>(json!({"id": 1, "max_lag": "1s"})), "max_lag"),
         (error::<leaderless::Config>(json!({"id": 1, "replicas": [2]})), "replicas"),

@@ -207,7 +207,8 @@ impl CustomPart {
         let mut config = security.unwrap_or_default().rpc_config();
         tune(&mut config);
 
-        let runtime = crate::runtime::background_runtime().map_err(StartError::Thread)?;
+        let runtime =
+            quorate_transport::any_runtime::background_runtime().map_err(StartError::Thread)?;
         let runtime = super::client_runtime(&runtime, name).expect("the name was checked");
         Ok(rpc::Client::with_config(runtime, address, config))
     }

@@ -20,6 +20,7 @@ use std::io::{self, Read, Seek};
 use std::time::UNIX_EPOCH;
 
 use quorate_core::{Disk as _, File as _, NodeId};
+use quorate_transport::any_runtime::background_runtime;
 use quorate_wal::data_dir::{DataDir, Place};
 
 use super::admin::Selection;
@@ -31,7 +32,6 @@ use super::opening::has_data;
 use super::part_file::PartFile;
 use super::preamble::check_part_name;
 use super::root::HostDirectory;
-use crate::runtime::background_runtime;
 use crate::{AdminError, BackupInfo, HostBuilder, HostConfig, StartError};
 
 pub use self::resume::Recovery;

@@ -13,7 +13,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use quorate_core::Runtime as _;
-use quorate_transport::any_runtime::{AnyListener, AnyRuntime};
+use quorate_transport::any_runtime::{AnyListener, AnyRuntime, background_runtime};
 use quorate_transport::tcp::loopback_warning;
 use quorate_wal::data_dir::DataDir;
 
@@ -26,7 +26,6 @@ use super::router::{NO_ADDRESS, Router};
 use super::survey::Surveyor;
 use super::{Ended, Host, HostBuilder, HostConfig, Registry, Shared, admin};
 use crate::StartError;
-use crate::runtime::background_runtime;
 use crate::security::Security;
 
 /// The background work of a host, such as accepting connections. It runs until the parts have

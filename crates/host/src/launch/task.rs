@@ -9,23 +9,21 @@ use quorate_core::{Runtime as _, Storage};
 use quorate_transport::Application;
 use quorate_transport::any_runtime::AnyRuntime;
 
-use super::{Build, Launch, Open, OpenNode, Owner, Started, ending};
+use super::{Launch, OpenNode, Owner, Started, ending};
 use crate::running::SendProtocol;
 use crate::{StartError, StopError};
 
-impl<O, B> Launch<O, B> {
+impl<P, A, S> Launch<P, A, S>
+where
+    P: SendProtocol,
+    A: Application<P> + 'static,
+    S: Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static,
+{
     /// Starts the node, and spawns the task that drives it.
-    pub(crate) async fn in_task<P, A, S>(
+    pub(crate) async fn in_task(
         self,
         runtime: AnyRuntime,
-    ) -> Result<(Started<P, A>, Owner), StartError>
-    where
-        P: SendProtocol,
-        A: Application<P> + 'static,
-        S: Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static,
-        O: Open<S>,
-        B: Build<P::Record, (P, A)>,
-    {
+    ) -> Result<(Started<P, A>, Owner), StartError> {
         let Self { config, protocol, mut open, build } = self;
         let (mut node, mut sockets) = OpenNode::new(config, &protocol, runtime.clone(), &mut open)?;
         if node.must_rebuild(&mut sockets).await {

@@ -7,11 +7,12 @@ use futures::channel::oneshot;
 use futures::executor::block_on;
 use quorate_core::{Protocol, Storage, Wire};
 use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::directory::STACK_BYTES;
 use quorate_transport::tcp::Tcp;
 use quorate_transport::{Application, Tokio};
 use tokio::runtime;
 
-use super::{Build, Ending, Launch, Open, OpenNode, Started, ending};
+use super::{Ending, Launch, OpenNode, Started, ending};
 use crate::{Config, Environment, StartError, StopError};
 
 /// Stops the node when it is dropped.
@@ -28,16 +29,14 @@ struct Executor {
     standalone: Option<runtime::Runtime>,
 }
 
-impl<O, B> Launch<O, B> {
+impl<P, A, S> Launch<P, A, S>
+where
+    P: Protocol<Message: Wire> + 'static,
+    A: Application<P> + 'static,
+    S: Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static,
+{
     /// Spawns the node's thread, and waits until the node has started or failed to start.
-    pub(crate) async fn on_thread<P, A, S>(self) -> Result<(Started<P, A>, Owner), StartError>
-    where
-        P: Protocol<Message: Wire> + 'static,
-        A: Application<P> + 'static,
-        S: Storage<P::Record, Query = P::Query, Answer = P::Answer>,
-        O: Open<S>,
-        B: Build<P::Record, (P, A)>,
-    {
+    pub(crate) async fn on_thread(self) -> Result<(Started<P, A>, Owner), StartError> {
         let is_part = self.config.part.is_some();
         let (announcer, started) = oneshot::channel();
         let (ending, report_end) = ending();
@@ -85,19 +84,12 @@ impl<O, B> Launch<O, B> {
 
     /// Runs the node until its transport is closed, and calls `announce` once it has started. The
     /// outer error is a failure to start, and the inner one a failure after that.
-    fn run<P, A, S>(
+    fn run(
         self,
         executor: &Executor,
         ending: Ending,
         announce: impl FnOnce(Started<P, A>),
-    ) -> Result<Result<(), StopError>, StartError>
-    where
-        P: Protocol<Message: Wire>,
-        A: Application<P>,
-        S: Storage<P::Record, Query = P::Query, Answer = P::Answer>,
-        O: Open<S>,
-        B: Build<P::Record, (P, A)>,
-    {
+    ) -> Result<Result<(), StopError>, StartError> {
         let Self { config, protocol, mut open, build } = self;
         let runtime = &executor.runtime;
         let (mut node, mut sockets) = OpenNode::new(config, &protocol, runtime.clone(), &mut open)?;
@@ -162,7 +154,3 @@ impl Drop for Owner {
         }
     }
 }
-
-/// The stack is large because commands recursively clone, compare and drop user values, which may
-/// be nested 1,024 levels deep.
-const STACK_BYTES: usize = 64 << 20;

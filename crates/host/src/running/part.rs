@@ -2,17 +2,16 @@
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt as _, ready, select};
 use quorate_core::{NodeId, Protocol, Wire};
-use quorate_transport::Application;
+use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::{Application, Tokio};
 use quorate_wal::data_dir::OnRollback;
 
 use super::SendProtocol;
-use crate::environment::DISK_FULL;
 use crate::host::{Capture, Kind, MemberChange, Members, Opening, Operations, Part};
 use crate::settings::{Reader, Value};
 use crate::{Boot, BoxError, Config, Host, PartStatus, RequestError, Running, StartError};
@@ -156,15 +155,8 @@ impl<P, A> Running<P, A> {
             return Ok(());
         }
 
-        let weak = Self { owner: None, host: None, ..self.clone() };
-        let task = select(self.shared.node.ending.clone(), task(weak).boxed()).map(drop);
-        let caller_runtime = tokio::runtime::Handle::try_current();
-        let run = move || match caller_runtime {
-            Ok(runtime) => runtime.block_on(task),
-            Err(_) => futures::executor::block_on(task),
-        };
-        let thread = thread::Builder::new().name("quorate-user".to_owned());
-        thread.spawn(run).map(drop).map_err(StartError::Thread)
+        let task = select(self.shared.node.ending.clone(), task(self.downgrade()).boxed());
+        AnyRuntime::new(Tokio).spawn_thread(task.map(drop).boxed()).map_err(StartError::Thread)
     }
 
     /// Like `with`, but ignores `max_requests` and runs even while the part is held. The receiver
@@ -222,7 +214,7 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
         if let Some(impairment) = self.running.impairment() {
             status.set_unready(impairment);
         }
-        if self.running.environment().has_warning(DISK_FULL) {
+        if self.running.environment().is_disk_full() {
             status.set_unready("its disk is full");
         }
 

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use quorate_core::{Protocol, Storage, Wire};
 use quorate_transport::Application;
-use quorate_wal::Wal;
+use quorate_transport::directory::{self, Opened};
 use quorate_wal::data_dir::{OnRollback, Place};
+use quorate_wal::{RecordStore, Wal};
 
-use crate::directory::{self, Opened};
 use crate::host::Part;
-use crate::launch::{Build, Launch, Open, Replay};
+use crate::launch::{Build, Launch};
 use crate::{Boot, BoxError, Config, Environment, Running, StartError};
 
 /// A core whose types are all `Send`, so that it can run as a task in a simulation.
@@ -54,8 +54,8 @@ where
     where
         P: Protocol<Record: Wire, Query = Infallible, Answer = Infallible>,
     {
-        let open = directory::open_log;
-        let build = with_all_records(build);
+        let open = Box::new(open_log);
+        let build = Build::FromAll(Box::new(build));
         Launch { config, protocol: protocol.to_owned(), open, build }
             .on_thread()
             .await
@@ -68,7 +68,7 @@ where
     /// # Errors
     ///
     /// See [`StartError`].
-    pub async fn start_on<S: Storage<P::Record, Query = P::Query, Answer = P::Answer>>(
+    pub async fn start_on<S: Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static>(
         config: Config,
         protocol: &str,
         open: impl FnOnce(&Path) -> Result<S, BoxError> + Send + 'static,
@@ -78,14 +78,14 @@ where
         // Without it there is no rebuild, so `open` is called only once.
         let config = Config { on_rollback: OnRollback::Ignore, ..config };
         let mut open_once = Some(open);
-        let open = move |config: &Config, environment: &Environment| {
+        let open = Box::new(move |config: &Config, environment: &Environment| {
             let open =
                 open_once.take().ok_or_else(|| "only a rebuild opens a storage twice".into());
             let storage =
-                open.and_then(|open| open(&config.data)).map_err(directory::failed(config))?;
-            check_doubt(storage, Vec::new(), config, environment)
-        };
-        let build = with_all_records(build);
+                open.and_then(|open| open(&config.data)).map_err(environment.directory.failed())?;
+            Opened::new(storage, Vec::new(), &environment.directory)
+        });
+        let build = Build::FromAll(Box::new(build));
         Launch { config, protocol: protocol.to_owned(), open, build }
             .on_thread()
             .await
@@ -108,8 +108,8 @@ impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
     where
         P: Protocol<Record: Wire, Query = Infallible, Answer = Infallible>,
     {
-        let open = directory::open_log;
-        let build = with_all_records(build);
+        let open = Box::new(open_log);
+        let build = Build::FromAll(Box::new(build));
         Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
     }
 
@@ -130,19 +130,8 @@ impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
             + Send
             + 'static,
     {
-        let open = directory::open_log;
-        let build = |boot, replay: &mut Replay<'_, P::Record>| {
-            let mut failure = None;
-            let mut records = replay.map_while(|record| match record {
-                Ok(record) => Some(record),
-                Err(error) => {
-                    failure = Some(error);
-                    None
-                }
-            });
-            let built = build(boot, &mut records).map_err(StartError::Core);
-            failure.map_or(built, Err)
-        };
+        let open = Box::new(open_log);
+        let build = Build::Streaming(Box::new(build));
         Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
     }
 
@@ -158,17 +147,17 @@ impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
     where
         S: Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static,
     {
-        let open = move |config: &Config, environment: &Environment| {
+        let open = Box::new(move |config: &Config, environment: &Environment| {
             let opened = open(&config.place(), environment);
-            let (storage, logs) = opened.map_err(directory::failed(config))?;
-            check_doubt(storage, logs, config, environment)
-        };
-        let build = with_all_records(build);
+            let (storage, logs) = opened.map_err(environment.directory.failed())?;
+            Opened::new(storage, logs, &environment.directory)
+        });
+        let build = Build::FromAll(Box::new(build));
         Self::launch(Launch { config, protocol: protocol.to_owned(), open, build }).await
     }
 
     async fn launch<S: Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static>(
-        launch: Launch<impl Open<S>, impl Build<P::Record, (P, A)>>,
+        launch: Launch<P, A, S>,
     ) -> Result<Self, StartError> {
         let started = match launch.config.part.as_ref().map(Part::peer_runtime) {
             Some(runtime) if runtime.is_simulated() => launch.in_task(runtime).await,
@@ -178,26 +167,9 @@ impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
     }
 }
 
-/// Refuses a storage that may have lost records, unless the operator accepts that.
-fn check_doubt<R, S: Storage<R>>(
-    storage: S,
-    logs: Vec<Wal>,
-    config: &Config,
+fn open_log<R: Wire>(
+    _: &Config,
     environment: &Environment,
-) -> Result<Opened<S>, StartError> {
-    if storage.is_in_doubt() {
-        directory::accept_loss(config, environment)?;
-        storage.end_doubt();
-    }
-    Ok(Opened { storage, logs, is_salvageable: false, _io_thread: None })
-}
-
-/// Adapts a `build` function that expects the whole log in `Boot::records`.
-fn with_all_records<R, T>(
-    build: impl FnOnce(Boot<R>) -> Result<T, BoxError>,
-) -> impl FnOnce(Boot<R>, &mut Replay<'_, R>) -> Result<T, StartError> {
-    |mut boot, replay| {
-        boot.records = replay.collect::<Result<_, _>>()?;
-        build(boot).map_err(StartError::Core)
-    }
+) -> Result<Opened<RecordStore<R>>, StartError> {
+    directory::open_log(&environment.directory, environment.runtime())
 }

@@ -13,13 +13,12 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use file::PartialFile;
+use format::Checker;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt as _};
 use quorate_consensus::LogId;
-use quorate_host::internal::ambient_runtime;
-
-use file::PartialFile;
-use format::Checker;
+use quorate_transport::any_runtime::ambient_runtime;
 
 use crate::ClusterId;
 

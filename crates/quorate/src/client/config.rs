@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_host::internal::{AnyRuntime, ambient_runtime, check_address, client_runtime};
+use quorate_host::internal::{AnyRuntime, check_address, client_runtime};
+use quorate_transport::any_runtime::ambient_runtime;
 use quorate_transport::tcp::AddressError;
 
 use crate::ConfigError;

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate_core::{Instant, Runtime as _, Timer as _, Wire as _};
-use quorate_host::internal::{AnyRuntime, Security, ambient_runtime};
+use quorate_host::internal::{AnyRuntime, Security};
 use quorate_transport::TraceContext;
+use quorate_transport::any_runtime::ambient_runtime;
 use quorate_transport::rpc::{self, Cause, RequestError};
 
 use super::targets::Targets;

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 use quorate_consensus::Index;
 use quorate_core::Runtime as _;
-use quorate_host::internal::ambient_runtime;
 use quorate_transport::TraceContext;
+use quorate_transport::any_runtime::ambient_runtime;
 
 use super::ClientError;
 use super::links::{Links, now};

@@ -1,6 +1,7 @@
 //! The settings, the runtime and the directory that a host gives to a node.
 
-use quorate_host::internal::{AnyRuntime, Part, Place, ambient_runtime};
+use quorate_host::internal::{AnyRuntime, Part, Place};
+use quorate_transport::any_runtime::ambient_runtime;
 use quorate_transport::tcp::AddressError;
 
 use super::{Config, ConfigError};

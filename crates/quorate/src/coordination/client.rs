@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_clocks::Revision;
 use quorate_core::Runtime as _;
-use quorate_host::internal::ambient_runtime;
+use quorate_transport::any_runtime::ambient_runtime;
 
 use crate::coordination::keys::copy;
 use crate::coordination::link::Link;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_clocks::Revision;
-use quorate_host::internal::ambient_runtime;
+use quorate_transport::any_runtime::ambient_runtime;
 use serde::{Deserialize, Serialize};
 
 use crate::coordination::queue::Turn;

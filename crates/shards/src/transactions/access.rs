@@ -8,8 +8,9 @@ use futures::future::join_all;
 use quorate::internal::{decode_answer, decode_result, encode_request, write_bytes};
 use quorate::{ClientError, Query};
 use quorate_clocks::Timestamp;
-use quorate_host::internal::{AnyRuntime, ambient_runtime};
+use quorate_host::internal::AnyRuntime;
 use quorate_transactions::percolator::{self, Page, Response};
+use quorate_transport::any_runtime::ambient_runtime;
 
 use super::protocol::{LeaderRequest, RangeCommand};
 use super::rows::{Answer, AnswerKind, Command, CommandKind, Encoded, ReadRow, Rows};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate::coordination::{ConsistentCore, WorkQueue};
+use quorate::host::AdminError;
 use quorate::internal::{attach, open_part};
 use quorate::{Host, Machine, Node, NodeId, OnDisk, Query as _, recover_alone, restore};
-use quorate_host::AdminError;
 use quorate_host::internal::AnyRuntime;
 use quorate_redb::Redb;
 use quorate_sim::Bandwidth;

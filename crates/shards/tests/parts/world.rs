@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate::host::{HostBuilder, PartConfig};
 use quorate::{Bytes, Host, HostConfig, NodeId};
 use quorate_core::Timer as _;
-use quorate_host::{HostBuilder, PartConfig};
 use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 use quorate_wal::RecordStore;
 

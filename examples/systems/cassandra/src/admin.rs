@@ -15,8 +15,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::quorate_host::CustomPart;
-use quorate::{TlsConfig, TlsStage};
+use quorate::{CustomPart, TlsConfig, TlsStage};
 use quorate_core::NodeId;
 use quorate_systems::Failure;
 use serde::de::DeserializeOwned;

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use quorate::quorate_host::CustomPart;
+use quorate::CustomPart;
 use quorate_core::NodeId;
 use quorate_systems::Buffers;
 use quorate_transport::rpc::{Cause, RequestError};

@@ -9,7 +9,7 @@ use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
-use quorate::quorate_host::{MemberChange, Operable, PartStatus};
+use quorate::host::{MemberChange, Operable, PartStatus};
 use quorate_replication::leaderless::{Condition, Stats, Status};
 
 use crate::directory::ROWS;

@@ -15,8 +15,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use quorate::quorate_consensus::Term;
-use quorate::quorate_host::CustomPart;
-use quorate::{Node, NodeId, WriteError};
+use quorate::{CustomPart, Node, NodeId, WriteError};
 use quorate_replication::primary::Roles;
 use quorate_systems::{Buffers, run_blocking};
 use quorate_transport::Multiplexer;

@@ -7,7 +7,7 @@ use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Metric, Registry};
-use quorate::quorate_host::{MemberChange, Operable, PartStatus};
+use quorate::host::{MemberChange, Operable, PartStatus};
 
 use crate::api::brokers;
 use crate::broker::Broker;

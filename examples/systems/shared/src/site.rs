@@ -5,7 +5,7 @@ use std::io::BufReader;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use quorate::quorate_host::{self, PartConfig};
+use quorate::host::{self, PartConfig};
 use quorate::{Config, Host, HostConfig};
 use quorate_transport::Tokio;
 use tokio::net::TcpListener;
@@ -128,7 +128,7 @@ pub async fn start_host(config: HostConfig) -> Result<Host, Failure> {
 /// If the file is cut or corrupt, or is no backup of `system`.
 pub fn check_backup(file: &Path, system: System) -> Result<(), Failure> {
     let opened = File::open(file).map_err(|error| cannot_restore(file, &error))?;
-    let info = quorate_host::verify_backup(BufReader::new(opened))
+    let info = quorate::host::verify_backup(BufReader::new(opened))
         .map_err(|error| cannot_restore(file, &error))?;
 
     let has_only_main_part = info.parts.len() == 1 && info.parts.contains_key(system.main_part);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt as _, ready};
-use quorate::quorate_host::{Operable, PartStatus};
+use quorate::host::{Operable, PartStatus};
 
 use crate::member::Member;
 

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use quorate::StopError;
-use quorate::quorate_host::CustomPart;
+use quorate::{CustomPart, StopError};
 use quorate_systems::{Failure, Interrupt, Layout, Site, Spread, System};
 use quorate_systems::{accept, check_backup, say, with_causes};
 use tokio::task::JoinSet;

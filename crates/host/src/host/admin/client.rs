@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::{AsyncWrite, AsyncWriteExt as _};
 use quorate_core::{NodeId, Runtime as _};
-use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::any_runtime::{AnyRuntime, background_runtime};
 use quorate_transport::rpc;
 
 use super::{AdminError, Request, Selection, Statuses, call, connect};
@@ -16,7 +16,6 @@ use crate::host::bootstrap::Survey;
 use crate::host::dial::ChannelNetwork;
 use crate::host::preamble::Preamble;
 use crate::host::{MemberChange, check_address};
-use crate::runtime::background_runtime;
 use crate::security::Security;
 
 #[doc(hidden)]

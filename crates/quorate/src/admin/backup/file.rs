@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use quorate_core::Disk as _;
-use quorate_host::internal::ambient_runtime;
+use quorate_transport::any_runtime::ambient_runtime;
 use quorate_wal::Directory;
 
 use super::BackupError;

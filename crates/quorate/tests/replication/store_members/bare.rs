@@ -1,8 +1,9 @@
 //! A peer of the hosted store with the founders 0 to 2, which runs only a core.
 
+use quorate::Running;
+use quorate::host::{Application, Caller, Config};
 use quorate_core::Reply;
 use quorate_harness::wait_async::until;
-use quorate_host::{Application, Caller, Config, Running};
 use quorate_replication::leaderless::{self, Failed, Found, Store};
 use quorate_replication::{Bytes, NodeId};
 

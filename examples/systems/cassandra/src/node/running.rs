@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
-use quorate::quorate_host::CustomPart;
-use quorate::{Config, Host};
+use quorate::{Config, CustomPart, Host};
 use quorate_partitioning::CassandraMurmur3;
 use quorate_systems::{Buffers, Failure, Site, accept, start_host, with_causes};
 use quorate_transport::rpc;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
-use quorate::quorate_host::MemberChange;
+use quorate::host::MemberChange;
 use quorate::{NodeId, Status, StopError};
 use tokio::time::{sleep, timeout};
 

@@ -9,8 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use quorate::quorate_host::CustomPart;
-use quorate::{Config, Host, Node, NodeId, Reason, Status, StopError};
+use quorate::{Config, CustomPart, Host, Node, NodeId, Reason, Status, StopError};
 use quorate_systems::{Buffers, Failure, Site, accept, start_host, with_causes};
 use quorate_transport::Multiplexer;
 use tokio::net::TcpListener;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::quorate_host::internal::{AdminClient, Security, Selection};
-use quorate::quorate_host::{HostStatus, MemberChange};
+use quorate::host::internal::{AdminClient, Security, Selection};
+use quorate::host::{HostStatus, MemberChange};
 use quorate::{NodeId, TlsConfig};
 
 use crate::{Cluster, Failure};

@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_core::StorageError;
-#[cfg(feature = "tls")]
-use quorate_transport::CertificatesError;
 use thiserror::Error;
+
+#[cfg(feature = "tls")]
+use crate::CertificatesError;
+use crate::DriveError;
 
 /// Any error of a core or a storage.
 pub type BoxError = Box<dyn Error + Send + Sync>;
@@ -25,8 +27,7 @@ pub enum StartError {
         /// The reason why the value is invalid.
         reason: String,
     },
-    /// The address is in use, or does not belong to this machine. See
-    /// [`Config::listen`](crate::Config::listen).
+    /// The address is in use, or does not belong to this machine. See the setting `listen`.
     #[error("cannot listen at {address}")]
     Listen {
         /// The address.
@@ -45,7 +46,7 @@ pub enum StartError {
         found: String,
     },
     /// The directory is missing or has no log, and
-    /// [`creates_directory`](crate::Config::creates_directory) is off. Nothing was created.
+    /// [`creates_directory`](super::Config::creates_directory) is off. Nothing was created.
     #[error(
         "{path} has no data of this node: correct `data`, mount its disk, or set \
          `creates_directory` for a first start"
@@ -82,7 +83,7 @@ pub enum StartError {
     },
     /// A record before the end of the log is corrupt or missing. The directory is unchanged.
     ///
-    /// A start with [`accept_lost_records`](crate::Config::accept_lost_records) keeps the readable
+    /// A start with [`accept_lost_records`](super::Config::accept_lost_records) keeps the readable
     /// records. It moves the corrupt files into a subdirectory such as `damaged-1`, where the file
     /// `LOST` lists the records that are gone.
     #[error(
@@ -113,7 +114,7 @@ pub enum StartError {
     },
     /// The section for this part in the host's settings is invalid.
     #[error(transparent)]
-    Config(#[from] crate::ConfigError),
+    Config(#[from] super::ConfigError),
     /// The core has refused its settings or its records.
     #[error(transparent)]
     Core(BoxError),
@@ -147,6 +148,12 @@ impl From<CertificatesError> for StartError {
             CertificatesError::Invalid { key, reason } => Self::Invalid { key, reason },
             CertificatesError::File { path, source } => Self::Open { path, source: source.into() },
         }
+    }
+}
+
+impl From<DriveError> for StopError {
+    fn from(DriveError::Storage(error): DriveError) -> Self {
+        error.into()
     }
 }
 

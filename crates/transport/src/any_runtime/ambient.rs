@@ -6,12 +6,12 @@ use std::sync::LazyLock;
 use std::thread::available_parallelism;
 
 use parking_lot::Mutex;
-use quorate_transport::Tokio;
-use quorate_transport::any_runtime::AnyRuntime;
 use tokio::runtime::{Builder, Handle, Runtime};
 
+use super::AnyRuntime;
+use crate::Tokio;
+
 /// Returns the tokio runtime of the caller. Under another executor, returns the background one.
-#[doc(hidden)]
 pub fn current_runtime() -> io::Result<AnyRuntime> {
     match Handle::try_current() {
         Ok(_) => Ok(AnyRuntime::new(Tokio)),
@@ -21,7 +21,6 @@ pub fn current_runtime() -> io::Result<AnyRuntime> {
 
 /// Like `current_runtime`, but chooses again on every use, because a client may outlive the runtime
 /// on which it made its first request.
-#[doc(hidden)]
 #[must_use]
 pub fn ambient_runtime() -> &'static AnyRuntime {
     static AMBIENT: LazyLock<AnyRuntime> = LazyLock::new(|| {
@@ -32,7 +31,7 @@ pub fn ambient_runtime() -> &'static AnyRuntime {
 
 /// Returns the runtime that all hosts of the process share, and starts it on first use. It is
 /// separate from the application's runtime, so a busy application cannot delay heartbeats.
-pub(crate) fn background_runtime() -> io::Result<AnyRuntime> {
+pub fn background_runtime() -> io::Result<AnyRuntime> {
     let handle = background_handle()?;
     let _context = handle.enter();
     Ok(AnyRuntime::new(Tokio))

@@ -1,0 +1,236 @@
+//! Sagas and workflows as a part of a host.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures::channel::{mpsc, oneshot};
+use futures::future::{BoxFuture, FutureExt as _, join, select};
+use futures::lock::Mutex;
+use futures::{SinkExt as _, StreamExt as _};
+use quorate_host::internal::{AnyRuntime, Family, Kind, Members, Part, Value, gauge};
+use quorate_host::{Host, OnRollback, PartStatus, RequestError, Running, StartError, StopError};
+use quorate_transactions::saga::host::{self, Command, Dispatcher, Launch, Runner, Worker};
+use quorate_transactions::saga::{Config, Executor};
+use quorate_transport::any_runtime::current_runtime;
+
+type Hosted = Running<Executor, Dispatcher>;
+
+impl host::Host<crate::host::Marker> for Host {
+    async fn start_sagas(
+        &self,
+        name: &str,
+        mut launch: Launch,
+    ) -> Result<Arc<dyn Runner>, StartError> {
+        let kind = Kind { name: launch.kind(), members: Members::Local };
+        let opening = self.open_part(name, kind).await?;
+        let directory = read_settings(opening.part(), &mut launch.config)?;
+        let (mut restore, worker) = launch.prepare()?;
+        if directory.accept_lost_records {
+            restore.accept_lost_records();
+        }
+
+        let running = Running::start_streaming(directory, kind.name, |boot, records| {
+            restore.replay(records, boot.seed, boot.environment.runtime())
+        });
+        let running = running.await?;
+        let part = spawn(&running, worker)?;
+        Ok(Arc::new(OnHost(running.attach(opening, part).await?)))
+    }
+}
+
+/// Applies the table of `part` to `config`, and returns the settings of its directory.
+fn read_settings(part: &Part, config: &mut Config) -> Result<quorate_host::Config, StartError> {
+    let mut table = part.settings();
+    let mut of_part = quorate_host::Config::of_part(part, &mut table)?;
+    // An old copy would repeat steps, or compensate those of sagas that have succeeded.
+    of_part.on_rollback = OnRollback::Refuse;
+
+    table.set("attempt_timeout", &mut config.attempt_timeout, Value::duration)?;
+    table.set("min_pause", &mut config.min_pause, Value::duration)?;
+    table.set("max_pause", &mut config.max_pause, Value::duration)?;
+    table.set("retention", &mut config.retention, Value::duration)?;
+    table.set("max_running", &mut config.max_running, Value::count)?;
+    table.set("max_running_per_step", &mut config.max_running_per_step, Value::count)?;
+    table.set("max_open", &mut config.max_open, Value::count)?;
+    table.set("max_known", &mut config.max_known, Value::count)?;
+    table.set("max_bytes", &mut config.max_bytes, Value::bytes)?;
+    table.set("max_steps", &mut config.max_steps, Value::count)?;
+    table.set("max_history_bytes", &mut config.max_history_bytes, Value::bytes)?;
+    table.set("max_signals", &mut config.max_signals, Value::count)?;
+    table.check_rest()?;
+    Ok(of_part)
+}
+
+/// Starts the task or the thread of `worker`.
+fn spawn(running: &Hosted, worker: Worker) -> Result<SagasPart, StartError> {
+    let own = running.runtime().clone();
+    if worker.may_block() {
+        let (pings, pinged) = mpsc::channel(0);
+        running.spawn_for_user(|running| async {
+            join(serve(running, worker, own), pinged.map(drop).collect::<()>()).await;
+        })?;
+        return Ok(SagasPart { pings: Some(Mutex::new(pings)) });
+    }
+
+    let of_user = if own.is_simulated() { Ok(own) } else { current_runtime() };
+    let of_user = of_user.map_err(StartError::Thread)?;
+    running.spawn(|running| serve(running, worker, of_user));
+    Ok(SagasPart { pings: None })
+}
+
+/// Runs `worker`, unless the part is held or its directory is an old copy.
+async fn serve(running: Hosted, worker: Worker, user_runtime: AnyRuntime) {
+    let runner: Arc<dyn Runner> = Arc::new(OnHost(running.clone()));
+    running.until_release().await;
+
+    // A recovery ends once the parked state is durable.
+    if running.environment().is_recovering() && host::sync(Arc::clone(&runner)).await {
+        running.environment().finish_recovery().await;
+    }
+
+    // `select` polls the check first, so a known copy begins no attempt.
+    select(pin!(until_rollback(&running)), pin!(worker.run(runner, user_runtime))).await;
+    dismiss_callers(&running).await;
+}
+
+/// Waits until the directory is known to be an old copy. Checks that at each poll.
+async fn until_rollback(running: &Hosted) {
+    let check = poll_fn(|_| match running.environment().rollback() {
+        Some(_) => Poll::Ready(()),
+        None => Poll::Pending,
+    });
+    // The finding wakes no task.
+    let wake_regularly = async {
+        loop {
+            running.runtime().sleep(ROLLBACK_CHECK_INTERVAL).await;
+        }
+    };
+    select(check, pin!(wake_regularly)).await;
+}
+
+/// Ends the waits for outcomes that will not come, also of callers that were still queued.
+async fn dismiss_callers(running: &Hosted) {
+    while running.at_once(|_, dispatcher| dispatcher.dismiss_callers()).await.is_ok() {
+        running.runtime().sleep(ROLLBACK_CHECK_INTERVAL).await;
+    }
+}
+
+#[derive(Debug)]
+struct OnHost(Hosted);
+
+impl Runner for OnHost {
+    fn post(&self, command: Command) -> Result<(), RequestError> {
+        self.0.post(command)
+    }
+
+    fn request(&self, command: Command) -> BoxFuture<'_, Result<(), RequestError>> {
+        self.0.with(command).boxed()
+    }
+
+    fn obstacle(&self) -> BoxFuture<'_, Option<String>> {
+        Box::pin(async {
+            match self.0.released().await {
+                Err(RequestError::NotReady { reason }) => Some(reason),
+                _ => self.0.environment().rollback(),
+            }
+        })
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        self.0.stop().boxed()
+    }
+
+    fn stopped(&self) -> BoxFuture<'_, Result<(), StopError>> {
+        self.0.stopped().boxed()
+    }
+
+    fn runtime(&self) -> &AnyRuntime {
+        self.0.runtime()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.0.status().warnings
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.0.environment().is_disk_full()
+    }
+}
+
+struct SagasPart {
+    /// The thread of the steps drops each ping, unless a step blocks it. Functions have no such
+    /// thread.
+    pings: Option<Mutex<mpsc::Sender<oneshot::Sender<()>>>>,
+}
+
+impl Family<Executor, Dispatcher> for SagasPart {
+    fn describe(executor: &mut Executor, _: &mut Dispatcher, status: &mut PartStatus) {
+        status.summary = format!("{} open sagas", executor.open_count());
+        let parked = executor.parked().count();
+        if parked > 0 {
+            let remedy = "the method `parked` lists them";
+            status.warnings.push(format!("sagas that need an operator: {parked}; {remedy}"));
+        }
+
+        let failing = executor.failing_count();
+        if failing > 0 {
+            let remedy = "the method `open` and the log have the errors";
+            status.warnings.push(format!("sagas whose step keeps failing: {failing}; {remedy}"));
+        }
+
+        if !executor.has_room() {
+            status.warnings.push(FULL.to_owned());
+        }
+        if let Some(reason) = executor.refusal() {
+            status.set_unready(reason);
+        }
+    }
+
+    /// No other host could continue an open saga.
+    fn prepare_removal(executor: &mut Executor, _: &mut Dispatcher) -> Result<(), String> {
+        // This also holds if the removal is forced.
+        executor.set_leaving(true);
+
+        let open = executor.open_count();
+        if open > 0 {
+            return Err(format!(
+                "it has the only copy of {open} open sagas: send it no new ones and let these end, \
+                 or use force"
+            ));
+        }
+        Ok(())
+    }
+
+    fn cancel_removal(executor: &mut Executor, _: &mut Dispatcher) {
+        executor.set_leaving(false);
+    }
+
+    fn metrics(executor: &mut Executor, _: &mut Dispatcher) -> String {
+        let parked = executor.parked().count() as u64;
+        let failing = executor.failing_count() as u64;
+        gauge("sagas_open", "Sagas that run, or are parked", executor.open_count() as u64)
+            + &gauge("sagas_parked", "Sagas that need an operator", parked)
+            + &gauge("sagas_failing", "Sagas whose step keeps failing", failing)
+    }
+
+    fn prepare_stop(executor: &mut Executor, _: &mut Dispatcher) {
+        executor.note_clean_stop();
+    }
+
+    fn ping(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let Some(pings) = &self.pings else { return };
+            let (ping, dropped) = oneshot::channel();
+            _ = pings.lock().await.send(ping).await;
+            _ = dropped.await;
+        })
+    }
+}
+
+const FULL: &str = "new sagas are refused: lower `retention`, or raise `max_open`, `max_known` or \
+                    `max_bytes`";
+
+const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
