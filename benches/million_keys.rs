@@ -1,6 +1,7 @@
 //! The cost of `ConsistentCore::put` at ten times the usual size. Each line has its limit.
 //!
-//! This benchmark takes minutes, so it runs only by name: `cargo bench --bench million_keys`.
+//! This benchmark takes minutes, so it runs only by name:
+//! `cargo bench --bench million_keys --features service`.
 //!
 //! Each store is a cluster of one member, with its log on the disk of the build folder. A put
 //! replaces a random one of the keys, which have 20 bytes, with a value of 100 bytes.

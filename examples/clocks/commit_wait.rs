@@ -3,7 +3,7 @@
 //! are in the right order. Without the wait, their order is reversed.
 //!
 //! ```text
-//! cargo run --example clocks_commit_wait
+//! cargo example clocks_commit_wait
 //! ```
 
 use std::error::Error;

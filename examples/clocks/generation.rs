@@ -3,7 +3,7 @@
 //! former leader, even after a restart of the storage.
 //!
 //! ```text
-//! cargo run --example clocks_generation
+//! cargo example clocks_generation
 //! ```
 
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! other nodes reject its stamps, keep working, and find out which clock is wrong.
 //!
 //! ```text
-//! cargo run --example clocks_hybrid
+//! cargo example clocks_hybrid
 //! ```
 
 use std::error::Error;

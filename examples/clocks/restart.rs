@@ -3,7 +3,7 @@
 //! has a ceiling above all issued stamps.
 //!
 //! ```text
-//! cargo run --example clocks_restart
+//! cargo example clocks_restart
 //! ```
 
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! kept as siblings until a client that has read them writes a new value.
 //!
 //! ```text
-//! cargo run --example clocks_siblings
+//! cargo example clocks_siblings
 //! ```
 
 use std::error::Error;

@@ -3,7 +3,7 @@
 //! concurrent.
 //!
 //! ```text
-//! cargo run --example clocks_vector
+//! cargo example clocks_vector
 //! ```
 
 use std::cmp::Ordering;

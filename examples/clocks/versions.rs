@@ -2,7 +2,7 @@
 //! right total, although transfers go on and old versions are collected.
 //!
 //! ```text
-//! cargo run --example clocks_versions
+//! cargo example clocks_versions
 //! ```
 
 use std::error::Error;

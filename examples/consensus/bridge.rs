@@ -6,7 +6,7 @@
 //!          n5
 //! ```
 //!
-//! Run with `cargo run --release --example consensus_bridge`. It prints a table, and draws the
+//! Run with `cargo example consensus_bridge`. It prints a table, and draws the
 //! messages of both runs.
 
 use std::convert::Infallible;

@@ -5,7 +5,7 @@
 //! to the application. The nodes elect a leader, a client finds it and proposes three values, and
 //! all three applications receive them in the same order.
 //!
-//! Run with `cargo run --example consensus_cluster`.
+//! Run with `cargo example consensus_cluster`.
 
 use std::error::Error;
 use std::sync::mpsc::{Receiver, Sender, channel};

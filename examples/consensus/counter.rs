@@ -5,7 +5,7 @@
 //! all nodes end with the same sum.
 //!
 //! ```text
-//! cargo run --release --example consensus_counter
+//! cargo example consensus_counter
 //! ```
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Follower Reads: the read policies of Raft, and how many messages each of them costs.
 //!
-//! Run with `cargo run --example consensus_follower_reads`.
+//! Run with `cargo example consensus_follower_reads`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;

@@ -1,7 +1,7 @@
 //! Change of Members: a Raft cluster grows from three nodes to five and shrinks back to three,
 //! while a client writes. No write is lost.
 //!
-//! Run with `cargo run --example consensus_membership`.
+//! Run with `cargo example consensus_membership`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;

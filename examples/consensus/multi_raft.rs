@@ -1,6 +1,6 @@
 //! Multi-Raft: three nodes run 200 groups, each node on one log. Idle groups sleep.
 //!
-//! Run with `cargo run --example consensus_multi_raft`.
+//! Run with `cargo example consensus_multi_raft`.
 
 use std::error::Error;
 use std::hash::{BuildHasher as _, RandomState};

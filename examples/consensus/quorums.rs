@@ -3,7 +3,7 @@
 //! For each set of failed nodes, the example starts a register, writes a value, and stops these
 //! nodes. The register survives if another node can then replace the value.
 //!
-//! Run with `cargo run --example consensus_quorums`.
+//! Run with `cargo example consensus_quorums`.
 
 use std::error::Error;
 

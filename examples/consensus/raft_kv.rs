@@ -1,7 +1,7 @@
 //! Replicated Log: a replicated map with writes through Raft, linearizable reads at any node, a
 //! snapshot, and a restart from the snapshot.
 //!
-//! Run with `cargo run --example consensus_raft_kv`.
+//! Run with `cargo example consensus_raft_kv`.
 //!
 //! To use this example outside the repository, also copy `examples/shared/cluster.rs` and
 //! `examples/shared/held.rs`.

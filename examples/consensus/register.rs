@@ -4,7 +4,7 @@
 //! Its node is then killed, and starts again with an empty folder. All clients ask again, and get
 //! the same owner.
 //!
-//! Run with `cargo run --release --example consensus_register`.
+//! Run with `cargo example consensus_register`.
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.
 

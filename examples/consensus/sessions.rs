@@ -5,7 +5,7 @@
 //! Each change therefore has the id of its client and a number, and each node keeps the last
 //! answers to each client in its `Sessions` (Ongaro's thesis, section 6.3).
 //!
-//! Run with `cargo run --example consensus_sessions`.
+//! Run with `cargo example consensus_sessions`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;

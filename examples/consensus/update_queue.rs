@@ -1,7 +1,7 @@
 //! Singular Update Queue: one thread owns the state, and clients send their changes to it. Changes
 //! that arrive at the same time share one sync.
 //!
-//! Run with `cargo run --release --example consensus_update_queue`.
+//! Run with `cargo example consensus_update_queue`.
 
 use std::error::Error;
 use std::sync::mpsc::{Sender, channel};

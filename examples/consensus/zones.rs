@@ -1,7 +1,7 @@
 //! Majority Quorum with zones: every commit is in two data centers. When the smaller one is lost,
 //! writes wait until the operator lowers the number of zones.
 //!
-//! Run with `cargo run --example consensus_zones`.
+//! Run with `cargo example consensus_zones`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;

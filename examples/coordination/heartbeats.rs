@@ -2,7 +2,7 @@
 //! silent and a node stops; only that worker leaves the list.
 //!
 //! ```text
-//! cargo run --release --example coordination_heartbeats
+//! cargo example coordination_heartbeats
 //! ```
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.

@@ -3,7 +3,7 @@
 //! takes over. When the first one resumes, the server refuses its second write.
 //!
 //! ```text
-//! cargo run --release --example coordination_lock
+//! cargo example coordination_lock
 //! ```
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`, and also copy

@@ -3,7 +3,7 @@
 //! A third one does what is left.
 //!
 //! ```text
-//! cargo run --release --example coordination_queue
+//! cargo example coordination_queue
 //! ```
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.

@@ -2,7 +2,7 @@
 //! processes meet at the barrier, and then share two permits. A file records what they do.
 //!
 //! ```text
-//! cargo run --release --example coordination_recipes
+//! cargo example coordination_recipes
 //! ```
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`, and also copy

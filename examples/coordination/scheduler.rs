@@ -2,7 +2,7 @@
 //! The next leader runs the jobs that were missed meanwhile, and then continues.
 //!
 //! ```text
-//! cargo run --release --example coordination_scheduler
+//! cargo example coordination_scheduler
 //! ```
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`, and also copy

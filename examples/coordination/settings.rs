@@ -2,7 +2,7 @@
 //! change without it. After its restart it receives each missed change once, in order.
 //!
 //! ```text
-//! cargo run --release --example coordination_settings
+//! cargo example coordination_settings
 //! ```
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`, and also copy

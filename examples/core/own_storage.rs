@@ -3,7 +3,7 @@
 //! The storage, in `file_storage.rs`, is one file on any `Disk`. The kit opens it repeatedly on a
 //! disk that loses power. The storage passes, and fails if its syncs do nothing.
 //!
-//! Run with `cargo run --example core_own_storage`.
+//! Run with `cargo example core_own_storage`.
 
 mod file_storage;
 

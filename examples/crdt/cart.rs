@@ -1,6 +1,6 @@
 //! A shopping cart on three processes, through a partition, `kill -9` and an emptied disk.
 //!
-//! Run with `cargo run --release --example crdt_cart`.
+//! Run with `cargo example crdt_cart`.
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.
 

@@ -1,7 +1,7 @@
 //! Causal Broadcast: a chat of three nodes. Nobody sees an answer before its question, although the
 //! network loses messages.
 //!
-//! Run with `cargo run --example crdt_chat`.
+//! Run with `cargo example crdt_chat`.
 
 use std::error::Error;
 use std::sync::mpsc::{Receiver, Sender, channel};

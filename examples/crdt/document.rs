@@ -1,7 +1,7 @@
 //! OR-Map: a product page that two editors change while they are offline.
 //!
 //! ```text
-//! cargo run --example crdt_document
+//! cargo example crdt_document
 //! ```
 
 use quorate_crdt::{Crdt as _, OrMap, OrSet, ReplicaId};

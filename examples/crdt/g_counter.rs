@@ -3,7 +3,7 @@
 //! for each server, so messages may be late, repeated and out of order.
 //!
 //! ```text
-//! cargo run --example crdt_g_counter
+//! cargo example crdt_g_counter
 //! ```
 
 use quorate_crdt::{Crdt as _, DecodeError, GCounter, ReplicaId};

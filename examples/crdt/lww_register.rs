@@ -3,7 +3,7 @@
 //! both keep the write with the later timestamp. The other write is lost: `MvRegister` keeps both.
 //!
 //! ```text
-//! cargo run --example crdt_lww_register
+//! cargo example crdt_lww_register
 //! ```
 
 use std::error::Error;

@@ -1,7 +1,7 @@
 //! Bounded Counter: two shops sell 100 tickets without asking each other, and never sell one twice.
 //!
 //! ```text
-//! cargo run --example crdt_quota
+//! cargo example crdt_quota
 //! ```
 
 use std::error::Error;

@@ -3,7 +3,7 @@
 //! The conformance kits check both first. Three hosts then take writes, and are stopped. One of
 //! them returns alone with its data, and Raft continues once a second one is back.
 //!
-//! Run with `cargo run -p quorate-host-smol --example host_smol`.
+//! Run with `cargo example host_smol -p quorate-host-smol`.
 
 #![expect(clippy::print_stdout, reason = "the example prints its story")]
 

@@ -115,7 +115,7 @@ impl Pairs {
 mod tests {
     use std::collections::BTreeMap;
 
-    use quorate::values::{decode_value, encode_value};
+    use quorate::internal::{decode_value, encode_value};
     use serde::Serializer;
     use serde::de::DeserializeOwned;
 

@@ -1,7 +1,7 @@
 //! Three failure detectors watch the same heartbeats: regular ones, then irregular ones, then none.
 //!
 //! ```text
-//! cargo run --example membership_detector
+//! cargo example membership_detector
 //! ```
 
 use std::time::Duration;

@@ -6,7 +6,7 @@
 //! never run twice, see `coordination_scheduler`.
 //!
 //! ```text
-//! cargo run --example membership_emergent_leader
+//! cargo example membership_emergent_leader
 //! ```
 
 #![expect(clippy::disallowed_methods, reason = "the members run in real time")]

@@ -1,7 +1,7 @@
 //! Two workers announce their shards as keys, and a router follows them as a shard moves.
 //!
 //! ```text
-//! cargo run --example membership_keys
+//! cargo example membership_keys
 //! ```
 
 use std::error::Error;

@@ -1,7 +1,7 @@
 //! The network between five members is cut. Each decides alone, and only the majority continues.
 //!
 //! ```text
-//! cargo run --example membership_split_brain
+//! cargo example membership_split_brain
 //! ```
 
 #![expect(clippy::disallowed_methods, reason = "the members run in real time")]

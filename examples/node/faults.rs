@@ -2,7 +2,7 @@
 //! restarted issues a ticket twice. The run is shrunk and drawn.
 //!
 //! ```text
-//! cargo run --release --example node_faults
+//! cargo example node_faults
 //! ```
 
 use quorate::StateMachine;

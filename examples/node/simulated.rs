@@ -1,6 +1,6 @@
 //! Counts votes on three simulated machines, while the network loses messages and nodes crash.
 //!
-//! `cargo run --release --example node_simulated -- 7` repeats the run with the seed 7.
+//! `cargo example node_simulated -- 7` repeats the run with the seed 7.
 
 use std::collections::BTreeMap;
 use std::error::Error;

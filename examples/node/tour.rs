@@ -1,7 +1,7 @@
 //! A tour of a Raft cluster on TCP and files: writes, three kinds of reads, a failover, and the
 //! replacement of the failed node.
 //!
-//! Run with `cargo run --example node_tour`.
+//! Run with `cargo example node_tour`.
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.
 

@@ -1,6 +1,6 @@
 //! Three replicas run a job in turn. With a URL, several processes can compete too.
 //!
-//! `cargo run -p quorate-bucket-examples --example bucket_election [s3://BUCKET/PREFIX]`
+//! `cargo example bucket_election -p quorate-bucket-examples [s3://BUCKET/PREFIX]`
 #![expect(clippy::print_stdout, reason = "an example shows its result")]
 
 use std::env;

@@ -1,6 +1,6 @@
 //! A second writer takes a log over, and a reader gets each acknowledged order once.
 //!
-//! `cargo run -p quorate-bucket-examples --example bucket_log [s3://BUCKET/PREFIX]`
+//! `cargo example bucket_log -p quorate-bucket-examples [s3://BUCKET/PREFIX]`
 #![expect(clippy::print_stdout, reason = "an example shows its result")]
 
 use std::env;

@@ -1,6 +1,6 @@
 //! Sagas on machines without a disk: one machine starts a trip, and the next leader finishes it.
 //!
-//! `cargo run -p quorate-bucket-examples --example bucket_sagas [s3://BUCKET/PREFIX]`
+//! `cargo example bucket_sagas -p quorate-bucket-examples [s3://BUCKET/PREFIX]`
 #![expect(clippy::print_stdout, reason = "an example shows its result")]
 
 use std::env;

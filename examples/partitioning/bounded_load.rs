@@ -2,7 +2,7 @@
 //! all clients ask for the same key, and still no backend gets much more than its share.
 //!
 //! ```text
-//! cargo run --example partitioning_bounded_load
+//! cargo example partitioning_bounded_load
 //! ```
 
 use std::error::Error;

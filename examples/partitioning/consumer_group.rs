@@ -2,7 +2,7 @@
 //! move, and no partition is ever read by two consumers.
 //!
 //! ```text
-//! cargo run --example partitioning_consumer_group
+//! cargo example partitioning_consumer_group
 //! ```
 
 use quorate_partitioning::{Claim, NodeId, Subscriber, Topic, TopicId, TopicPartition, assign};

@@ -3,7 +3,7 @@
 //! begins with the node that accepts writes at that moment.
 //!
 //! ```text
-//! cargo run --release --example partitioning_move
+//! cargo example partitioning_move
 //! ```
 
 use std::collections::{BTreeMap, VecDeque};

@@ -2,7 +2,7 @@
 //! learns of the split when a server rejects a request with an outdated range.
 //!
 //! ```text
-//! cargo run --example partitioning_ranges
+//! cargo example partitioning_ranges
 //! ```
 
 use std::error::Error;

@@ -3,7 +3,7 @@
 //! replicas as possible, and only a few at the same time.
 //!
 //! ```text
-//! cargo run --example partitioning_rebalance
+//! cargo example partitioning_rebalance
 //! ```
 
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! are copied when a node joins or leaves.
 //!
 //! ```text
-//! cargo run --example partitioning_ring
+//! cargo example partitioning_ring
 //! ```
 
 use std::error::Error;

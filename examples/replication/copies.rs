@@ -4,7 +4,7 @@
 //! three ways while first n3, then n2 and then the primary n1 is killed. n1 never returns. In the
 //! first round both backups return, and in the second only n3, which has the shortest log.
 //!
-//! Run with `cargo run --release --example replication_copies`.
+//! Run with `cargo example replication_copies`.
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.
 

@@ -1,7 +1,7 @@
 //! In-Sync Replicas: synchronous appends continue after a backup has stopped, and an append that
 //! needs more copies than there are is refused.
 //!
-//! Run with `cargo run --example replication_in_sync`.
+//! Run with `cargo example replication_in_sync`.
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.
 

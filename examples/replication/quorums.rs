@@ -4,7 +4,7 @@
 //! Each round is the worst case: only the first W replicas run during the write, and only the last
 //! R replicas during the read.
 //!
-//! Run with `cargo run --example replication_quorums`.
+//! Run with `cargo example replication_quorums`.
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.
 

@@ -1,7 +1,7 @@
 //! Read Replicas and Distributed Cache: two ways to take reads off a primary. A client reads its
 //! own write at a replica. A sharded cache follows the log, and refuses a price that has changed.
 //!
-//! Run with `cargo run --example replication_readers`.
+//! Run with `cargo example replication_readers`.
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.
 

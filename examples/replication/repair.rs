@@ -1,7 +1,7 @@
 //! Hinted Handoff, Read Repair and Merkle Trees: three ways in which a replica of a leaderless
 //! store gets the writes that it lacks.
 //!
-//! Run with `cargo run --example replication_repair`.
+//! Run with `cargo example replication_repair`.
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.
 

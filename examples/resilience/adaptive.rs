@@ -3,7 +3,7 @@
 //! service can handle.
 //!
 //! ```text
-//! cargo run --example resilience_adaptive
+//! cargo example resilience_adaptive
 //! ```
 
 use std::cell::{Cell, RefCell};

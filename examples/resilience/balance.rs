@@ -2,7 +2,7 @@
 //! 1,000 calls each of them gets.
 //!
 //! ```text
-//! cargo run --example resilience_balance
+//! cargo example resilience_balance
 //! ```
 
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! down, and lets probes through to find out when it is back.
 //!
 //! ```text
-//! cargo run --example resilience_breaker
+//! cargo example resilience_breaker
 //! ```
 
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! slower than the others. A table shows how many calls the slow node gets, and the latencies.
 //!
 //! ```text
-//! cargo run --example resilience_choices
+//! cargo example resilience_choices
 //! ```
 
 use std::cell::RefCell;

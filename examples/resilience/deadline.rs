@@ -2,7 +2,7 @@
 //! a server that cannot finish in time does not begin.
 //!
 //! ```text
-//! cargo run --example resilience_deadline
+//! cargo example resilience_deadline
 //! ```
 
 use std::error::Error;

@@ -3,7 +3,7 @@
 //! server is down, all callers get the last page, unless it is too old.
 //!
 //! ```text
-//! cargo run --example resilience_flight
+//! cargo example resilience_flight
 //! ```
 
 use std::cell::Cell;

@@ -2,7 +2,7 @@
 //! although it answers all probes. Probes detect the first node, and outlier detection the second.
 //!
 //! ```text
-//! cargo run --example resilience_health
+//! cargo example resilience_health
 //! ```
 
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! second request to another replica. A table compares the latencies with and without hedging.
 //!
 //! ```text
-//! cargo run --example resilience_hedge
+//! cargo example resilience_hedge
 //! ```
 
 use std::cell::Cell;

@@ -2,7 +2,7 @@
 //! service, and limits concurrent access to a disk.
 //!
 //! ```text
-//! cargo run --example resilience_limits
+//! cargo example resilience_limits
 //! ```
 
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! each reason to reject a call, and the state of the breaker.
 //!
 //! ```text
-//! cargo run --example resilience_metrics
+//! cargo example resilience_metrics
 //! ```
 
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 //! example shows which calls are repeated, and what limits the number of tries.
 //!
 //! ```text
-//! cargo run --example resilience_retry
+//! cargo example resilience_retry
 //! ```
 
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 //! shows how many are answered in time if the server handles them in order, and if it sheds some.
 //!
 //! ```text
-//! cargo run --example resilience_shed
+//! cargo example resilience_shed
 //! ```
 
 use std::error::Error;

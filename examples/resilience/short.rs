@@ -2,7 +2,7 @@
 //! twice, answers once, and then stays down.
 //!
 //! ```text
-//! cargo run --example resilience_short
+//! cargo example resilience_short
 //! ```
 
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! failures. The sidecar balances its connections over three replicas, and ejects one that is down.
 //!
 //! ```text
-//! cargo run --example resilience_sidecar
+//! cargo example resilience_sidecar
 //! ```
 //!
 //! `examples/systems/shop` has a sidecar for HTTP, with mTLS, deadlines, breakers and a budget of

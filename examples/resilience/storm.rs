@@ -3,7 +3,7 @@
 //! budget in each client, and without them.
 //!
 //! ```text
-//! cargo run --example resilience_storm
+//! cargo example resilience_storm
 //! ```
 
 use std::cell::RefCell;

@@ -3,7 +3,7 @@
 //! late answer, and then old ones from the fallback.
 //!
 //! ```text
-//! cargo run --example resilience_tower
+//! cargo example resilience_tower
 //! ```
 
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! injected into the calls of the testers, and then the canary is rolled back.
 //!
 //! ```text
-//! cargo run --example resilience_traffic
+//! cargo example resilience_traffic
 //! ```
 
 use std::collections::BTreeSet;

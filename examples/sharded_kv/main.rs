@@ -1,7 +1,7 @@
 //! A sharded key-value store. Under load, it grows from three processes to five, and loses one for
 //! good. `store.rs` is the whole store; the other files test it.
 //!
-//! `cargo run --release --example sharded_kv`
+//! `cargo example sharded_kv`
 
 #![expect(clippy::print_stdout, reason = "the demo reports its steps")]
 

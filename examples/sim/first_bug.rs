@@ -8,7 +8,7 @@
 //! `docs/tour/finding_a_bug.md` explains each step.
 //!
 //! ```text
-//! cargo run --example sim_first_bug
+//! cargo example sim_first_bug
 //! ```
 
 use std::fmt;

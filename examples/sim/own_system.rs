@@ -13,7 +13,7 @@
 //! request, and what a delivery does. [`Letters`] and [`suite`] define what must hold in each run.
 //!
 //! ```text
-//! cargo run --example sim_own_system
+//! cargo example sim_own_system
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! Draws a recorded run, as an interactive web page, as a picture, or as a log for `ShiViz`.
 //!
 //! ```text
-//! cargo run --example sim_trace -- trace.jsonl --html out.html --svg out.svg --shiviz out.log
+//! cargo example sim_trace -- trace.jsonl --html out.html --svg out.svg --shiviz out.log
 //! ```
 //!
 //! Without a file, the program records, draws and checks an example. If a file is invalid, the

@@ -1,4 +1,4 @@
-//! `quorate-host` together with the crates that it does not know.
+//! `Running` with a core and a storage that its crate does not know.
 
 use std::time::Duration;
 

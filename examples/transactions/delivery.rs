@@ -2,7 +2,7 @@
 //! its effect once.
 //!
 //! ```text
-//! cargo run --example transactions_delivery
+//! cargo example transactions_delivery
 //! ```
 
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! level lets through.
 //!
 //! ```text
-//! cargo run --example transactions_isolation
+//! cargo example transactions_isolation
 //! ```
 //!
 //! A run has an anomaly if no serial order of its committed transactions gives the same reads and

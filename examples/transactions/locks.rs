@@ -2,7 +2,7 @@
 //! deadlock by aborting the younger one.
 //!
 //! ```text
-//! cargo run --example transactions_locks
+//! cargo example transactions_locks
 //! ```
 
 use quorate_transactions::lock::{AcquireError, Answer, Mode, Policy, Table};

@@ -9,7 +9,7 @@
 //! recognizes them by their index in the log.
 //!
 //! ```text
-//! cargo run --example transactions_outbox
+//! cargo example transactions_outbox
 //! ```
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.

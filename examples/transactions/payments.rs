@@ -2,7 +2,7 @@
 //! the card is charged once.
 //!
 //! ```text
-//! cargo run --example transactions_payments
+//! cargo example transactions_payments
 //! ```
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.

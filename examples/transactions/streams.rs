@@ -2,7 +2,7 @@
 //! but readers see the output once.
 //!
 //! ```text
-//! cargo run --example transactions_streams
+//! cargo example transactions_streams
 //! ```
 
 use std::time::Duration;

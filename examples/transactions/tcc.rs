@@ -4,7 +4,7 @@
 //! The two services are processes with a log each. One is killed before a late request arrives.
 //!
 //! ```text
-//! cargo run --example transactions_tcc
+//! cargo example transactions_tcc
 //! ```
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.

@@ -1,6 +1,6 @@
 //! Two-phase commit: three processes pay each other, and each is killed during its transfers.
 //!
-//! Run with `cargo run --release --example transactions_transfer`. `transactions_bank` uses the
+//! Run with `cargo example transactions_transfer`. `transactions_bank` uses the
 //! bare core instead, and kills a node at each step of the protocol.
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.

@@ -3,7 +3,7 @@
 //! declined, and both bookings are cancelled.
 //!
 //! ```text
-//! cargo run --release --example transactions_travel
+//! cargo example transactions_travel
 //! ```
 //!
 //! To use this example outside the repository, add the dependency `quorate-harness`.

@@ -1,7 +1,7 @@
 //! Request Batch: items share a call, so that the round trip is paid once for all of them.
 //!
 //! ```text
-//! cargo run --release --example transport_batch
+//! cargo example transport_batch
 //! ```
 
 use std::error::Error;

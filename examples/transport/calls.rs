@@ -2,7 +2,7 @@
 //! server writes each request that runs to a file. The client compares its outcomes with that file.
 //!
 //! ```text
-//! cargo run --release --example transport_calls
+//! cargo example transport_calls
 //! ```
 
 use std::collections::BTreeMap;

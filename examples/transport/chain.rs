@@ -1,7 +1,7 @@
 //! Context Propagation: one deadline and one trace pass through three services.
 //!
 //! ```text
-//! cargo run --example transport_chain
+//! cargo example transport_chain
 //! ```
 
 use std::error::Error;

@@ -1,7 +1,7 @@
 //! Runs a client and a server of `quorate-transport` in virtual time. The link breaks, and the
 //! server crashes. The outcomes still tell which requests ran.
 //!
-//! `cargo run --example transport_simulated -- 7` repeats the run with the seed 7.
+//! `cargo example transport_simulated -- 7` repeats the run with the seed 7.
 
 use std::collections::BTreeSet;
 use std::error::Error;

@@ -2,7 +2,7 @@
 //! carries the trace context, so the spans of both form one trace.
 //!
 //! ```text
-//! cargo run --example transport_spans
+//! cargo example transport_spans
 //! ```
 //!
 //! `examples/systems/shop` records its spans with OpenTelemetry, and exports them.

@@ -1,7 +1,7 @@
 //! Mutual TLS: wrong certificates are refused, and a running server gets a new one.
 //!
 //! ```text
-//! cargo run --example transport_tls --features tls
+//! cargo example transport_tls --features tls
 //! ```
 
 use std::error::Error;

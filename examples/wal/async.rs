@@ -4,7 +4,7 @@
 //! its thread. With `Wal::spawn_io_thread`, a thread of the log does that instead.
 //!
 //! ```text
-//! cargo run --example wal_async
+//! cargo example wal_async
 //! ```
 
 use std::error::Error;

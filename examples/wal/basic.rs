@@ -1,7 +1,7 @@
 //! Write-Ahead Log: append records, wait until they are durable, and read them after a restart.
 //!
 //! ```text
-//! cargo run --example wal_basic
+//! cargo example wal_basic
 //! ```
 
 use std::error::Error;

@@ -4,7 +4,7 @@
 //! of each name at its index, and removes the older ones. Deletions are kept for an hour, so that
 //! readers of the log see them. After a restart, reading the log restores all settings.
 //!
-//! Run with `cargo run --example wal_compact`.
+//! Run with `cargo example wal_compact`.
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -5,7 +5,7 @@
 //! needs no thread of its own.
 //!
 //! ```text
-//! cargo run --release --example wal_group_commit
+//! cargo example wal_group_commit
 //! ```
 
 use std::error::Error;

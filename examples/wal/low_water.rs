@@ -4,7 +4,7 @@
 //! If the newest snapshot is damaged, the previous one is used, and the log still has all records
 //! after it. Then records are removed by age, except those that a backup still reads.
 //!
-//! Run with `cargo run --example wal_low_water`.
+//! Run with `cargo example wal_low_water`.
 
 use std::error::Error;
 use std::fs;

@@ -4,7 +4,7 @@
 //! incomplete one is cut off, kept in a file, and reported. A changed byte in a synced record is
 //! damage: the log refuses to open, and the error names the record.
 //!
-//! Run with `cargo run --example wal_recovery`.
+//! Run with `cargo example wal_recovery`.
 
 use std::error::Error;
 use std::fs::{self, OpenOptions};

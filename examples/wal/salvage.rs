@@ -4,7 +4,7 @@
 //! other records can be read, and the damaged one is restored in place. `Wal::restore` accepts only
 //! the original bytes.
 //!
-//! Run with `cargo run --example wal_salvage`.
+//! Run with `cargo example wal_salvage`.
 
 use std::error::Error;
 use std::fs;

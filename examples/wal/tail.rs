@@ -4,7 +4,7 @@
 //! Then a new leader replaces records, and both readers continue at the truncation. At the end, a
 //! thread and an async task wait for new records, without polling in a loop.
 //!
-//! Run with `cargo run --example wal_tail`.
+//! Run with `cargo example wal_tail`.
 
 use std::error::Error;
 use std::time::Duration;

@@ -1,7 +1,9 @@
-//! The two lists of checks: that of each merge, and the longer one before a release.
+//! The lists of checks: that of each merge, that of a change in the systems, and the longer one
+//! before a release.
 //!
-//! No step is ever left out. A step whose tool is missing fails, and `.ci/run` installs the tools.
+//! A step whose tool is missing fails, and `.ci/run` installs the tools.
 
+use std::env;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,6 +26,9 @@ use crate::shell;
 pub fn run(root: &Path, all: bool) -> Result<(), String> {
     let metadata = Metadata::read(root)?;
     let mut steps = before_a_merge();
+    if all || have_systems_changed(root, env::var("CI_BASE").ok().as_deref()) {
+        steps.extend(for_systems());
+    }
     if all {
         steps.extend(before_a_release(&metadata));
     }
@@ -72,11 +77,27 @@ fn before_a_merge() -> Vec<Step> {
         Step::new("test --workspace"),
         Step::new("clippy --workspace --all-targets --all-features -- -D warnings").in_background(),
         Step::new("xtask test --examples"),
-        Step::new(format!("test {SYSTEMS} --no-run")).in_background(),
-        Step::new("xtask compat stored"),
-        Step::new(format!("test {SYSTEMS} -- --skip opens_stored_directories")),
         Step::new(format!("clippy {SYSTEMS} --all-targets -- -D warnings")).in_background(),
+        Step::new("xtask compat stored --without-systems"),
     ]
+}
+
+fn for_systems() -> Vec<Step> {
+    vec![Step::new(format!("test {SYSTEMS}"))]
+}
+
+/// Returns whether a file of the systems differs from the commit `base`. The default is the commit
+/// at which this branch has left `origin/main`, or on that branch itself the previous commit.
+/// Without that commit, the systems count as changed.
+fn have_systems_changed(root: &Path, base: Option<&str>) -> bool {
+    let head = shell::git(root, &["rev-parse", "HEAD"]);
+    let fork = shell::git(root, &["merge-base", "HEAD", "origin/main"]);
+    let fork = fork.filter(|fork| Some(fork) != head.as_ref());
+    let base = base.or_else(|| fork.as_deref().map(str::trim)).unwrap_or("HEAD^");
+
+    let paths = ["examples/systems", "examples/resilience/http"];
+    let diff = [&["diff", "--name-only", "--end-of-options", base, "--"][..], &paths].concat();
+    shell::git(root, &diff).is_none_or(|files| !files.is_empty())
 }
 
 fn before_a_release(metadata: &Metadata) -> Vec<Step> {
@@ -99,7 +120,7 @@ fn before_a_release(metadata: &Metadata) -> Vec<Step> {
         Step::new("test -p quorate-object-store --test main -- --include-ignored")
             .with("S3_SERVER", "seaweedfs"),
         Step::new("run --release --example kv -- --json --writes 2000"),
-        Step::new("run --release --example sharded_kv"),
+        Step::new("example sharded_kv"),
         benches(),
         Step::new("xtask compat"),
         Step::new("xtask soak --minutes 1 --seed 20"),
@@ -205,7 +226,7 @@ impl Running {
 fn benches() -> Step {
     let chosen = BENCHES.map(|(name, _)| format!(" --bench {name}")).concat();
     // With the features of the whole workspace, the libraries of the tests need no second build.
-    Step::new(format!("test --workspace{chosen}"))
+    Step::new(format!("test --workspace --features quorate-benches/service{chosen}"))
 }
 
 /// Runs the loom model of a package. Its flag needs a build of its own.
@@ -328,6 +349,37 @@ mod tests {
         };
         assert_eq!(beside_another(Step::new("mine")), Err("ci: `cargo mine` failed".to_owned()));
         assert_eq!(beside_another(Step::new("mine").with("CARGO_ALIAS_MINE", "version")), Ok(()));
+    }
+
+    #[test]
+    fn the_systems_are_tested_only_after_a_change_of_their_files() {
+        let clone = tempfile::tempdir().expect("there is room");
+        let root = clone.path();
+        let git = |command: &str| {
+            let as_author = format!("-c user.name=CI -c user.email=ci@example.org {command}");
+            shell::git(root, &Vec::from_iter(as_author.split(' '))).expect(command);
+        };
+        let commit = |file: &str| {
+            fs::create_dir_all(root.join("examples/systems")).expect("there is room");
+            fs::write(root.join(file), file).expect("there is room");
+            git("add --all");
+            git("commit --no-gpg-sign --message change");
+        };
+
+        git("init");
+        commit("a");
+        assert!(have_systems_changed(root, None), "there is no earlier commit");
+        git("update-ref refs/remotes/origin/main HEAD");
+        commit("b");
+        assert!(!have_systems_changed(root, None));
+
+        commit("examples/systems/c");
+        commit("d");
+        assert!(have_systems_changed(root, None), "an earlier commit of the branch counts");
+        git("update-ref refs/remotes/origin/main HEAD");
+        assert!(!have_systems_changed(root, None));
+        assert!(have_systems_changed(root, Some("HEAD~2")));
+        assert!(have_systems_changed(root, Some("no-such-commit")));
     }
 
     #[test]

@@ -38,6 +38,9 @@ pub struct Choice {
     /// Only cases whose names contain this text, such as an entry point, a system or a commit.
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
+    /// Leaves the systems out of `stored`. Their own tests have the same cases.
+    #[arg(long)]
+    without_systems: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -77,7 +80,9 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
         match part {
             Part::Stored => {
                 stored::check(&builder, &report)?;
-                systems::open_stored(&builder, &report);
+                if !choice.without_systems {
+                    systems::open_stored(&builder, &report);
+                }
             }
             Part::Accidents => accidents::check(&builder, &report)?,
             Part::Docs => docs::check(&builder, &report),

@@ -77,9 +77,10 @@ impl Metadata {
         serde_json::from_slice(json).map_err(|error| format!("cargo metadata: {error}"))
     }
 
-    /// Returns the packages that may be published.
+    /// Returns the packages of the library. The harness is packaged too, but only serves tests.
     pub fn published(&self) -> impl Iterator<Item = &Package> {
-        self.packages.iter().filter(|it| it.publish.as_ref().is_none_or(|it| !it.is_empty()))
+        let packages = self.packages.iter().filter(|it| it.name != "quorate-harness");
+        packages.filter(|it| it.publish.as_ref().is_none_or(|it| !it.is_empty()))
     }
 }
 

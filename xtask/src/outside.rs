@@ -43,11 +43,7 @@ fn build_packages(root: &Path, metadata: &Metadata) -> Result<(), String> {
     forget_packages(&place);
     let mut package = shell::cargo(root);
     package.env("CARGO_TARGET_DIR", place).envs(LEAN_BUILDS);
-    package.args(["package", "--quiet", "--allow-dirty"]);
-    // Cargo cannot package the other members, which depend on the unpublished harness.
-    for published in metadata.published() {
-        package.args(["--package", &published.name]);
-    }
+    package.args(["package", "--workspace", "--quiet", "--allow-dirty"]);
     expect("cargo package", &mut package)?;
     println!(
         "outside: the tutorial, the programs of the READMEs, kv, quorate and {} packages",
@@ -115,10 +111,10 @@ impl Outside {
         self.within("billing").run_bucket(root)
     }
 
-    /// Makes a package from the commands and the first program in the README of `directory`.
-    fn create(&self, directory: &Path) -> Result<(), String> {
-        let readme = fs::read_to_string(directory.join("README.md"));
-        let readme = readme.map_err(|error| format!("README.md: {error}"))?;
+    /// Makes a package from the commands and the first program in the file `page`.
+    fn create(&self, page: &Path) -> Result<(), String> {
+        let readme = fs::read_to_string(page);
+        let readme = readme.map_err(|error| format!("{}: {error}", page.display()))?;
         let front = Front::read(&readme)?;
         self.init()?;
         for line in front.commands {
@@ -166,20 +162,20 @@ impl Outside {
     }
 
     fn run_saga(&self, root: &Path) -> Result<(), String> {
-        self.create(&root.join("transactions"))?;
+        self.create(&root.join("transactions/README.md"))?;
         self.run_twice(|run| {
             if run == 1 { "booking Oslo\nseat 14A\n" } else { "seat 14A\n" }.into()
         })
     }
 
     fn run_bucket(&self, root: &Path) -> Result<(), String> {
-        self.create(&root.join("crates/object-store"))?;
+        self.create(&root.join("crates/object-store/README.md"))?;
         self.run_twice(|_| "Entry { index: 1, data: b\"order 17\" }\n".to_owned())
     }
 
     fn run_postgres(&self, root: &Path) -> Result<(), String> {
         let Some(server) = Server::start() else { return Ok(()) };
-        self.create(&root.join("crates/postgres"))?;
+        self.create(&root.join("crates/postgres/README.md"))?;
         for run in 1..=2 {
             let mut command = self.cargo(&["run", "--quiet"]);
             let (is_good, output) =
@@ -196,12 +192,12 @@ impl Outside {
     }
 
     fn run_readme(&self, root: &Path) -> Result<(), String> {
-        self.create(root)?;
+        self.create(&root.join("README.md"))?;
         self.run_twice(|votes| format!("votes for tea: {votes}, seen by node 3: {votes}\n"))
     }
 
     fn run_host(&self, root: &Path) -> Result<(), String> {
-        self.create(&root.join("crates/host"))?;
+        self.create(&root.join("crates/quorate/src/host.md"))?;
         for run in 1..=2 {
             let status = shell::output(&mut self.cargo(&["run", "--quiet"]))?;
             if !status.contains("carts: ready") {
@@ -212,15 +208,14 @@ impl Outside {
     }
 
     fn run_replication(&self, root: &Path) -> Result<(), String> {
-        let directory = root.join("crates/replication");
-        self.create(&directory)?;
+        let page = root.join("crates/quorate/src/replication/manual.md");
+        self.create(&page)?;
         self.run_twice(|run| format!("entry {} at node 3: b\"payment 4\"\n", 3 * run))?;
 
-        // The last program of the README is that of the store.
-        let readme =
-            fs::read_to_string(directory.join("README.md")).map_err(|it| it.to_string())?;
+        // The last program of the page is that of the store.
+        let readme = fs::read_to_string(page).map_err(|it| it.to_string())?;
         let block = readme.rsplit_once("```rust,no_run\n").and_then(|it| it.1.split_once("```"));
-        let (program, _) = block.ok_or("the README has no program for the store")?;
+        let (program, _) = block.ok_or("the page has no program for the store")?;
         self.write_main(program)?;
         self.run_twice(|_| "[eggs,milk]\n".to_owned())
     }

@@ -132,7 +132,7 @@ impl Pattern {
 
     /// Returns whether the page may call one of the types `short`.
     fn has_type(&self, short: &str) -> bool {
-        self.types.iter().any(|it| it.split_once("::").is_some_and(|(_, item)| item == short))
+        self.types.iter().any(|it| it.strip_suffix(short).is_some_and(|it| it.ends_with("::")))
     }
 
     /// Returns whether the data names the file `path`.

@@ -1,8 +1,8 @@
 //! Runs what `cargo test --workspace` leaves out: the examples, and the campaigns.
 //!
 //! A campaign is a test with `#[ignore = "campaign"]`, or all seeds of a simulation that calls
-//! `campaign::seeds`. The programs are those of `cargo test --workspace`, so nothing is built
-//! twice.
+//! `campaign::seeds`. The test programs are those of `cargo test --workspace`, so they are not
+//! built twice.
 
 mod campaigns;
 
@@ -38,7 +38,7 @@ pub struct Choice {
 pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
     let tree = Tree::read(root).map_err(|error| format!("the sources are unreadable: {error}"))?;
     let mut build = shell::cargo(root);
-    build.args(["test", "--workspace", "--no-run", "--quiet"]);
+    build.args(["test", "--workspace", "--features", "examples", "--no-run", "--quiet"]);
 
     let (mut examples, mut tests) = (Vec::new(), Vec::new());
     for program in &programs::build(&mut build)? {

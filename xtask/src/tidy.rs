@@ -1,6 +1,7 @@
 //! Rules for the files of the workspace that no compiler checks.
 
 mod decoders;
+mod floors;
 mod front;
 pub(crate) mod links;
 mod manifest;
@@ -37,6 +38,7 @@ pub fn findings(root: &Path) -> Result<Vec<String>, String> {
     let rules = [
         source::check,
         manifest::check,
+        floors::check,
         front::check,
         scripts::check,
         decoders::check,

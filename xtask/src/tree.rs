@@ -110,10 +110,10 @@ impl<'a> Package<'a> {
         package.unwrap_or_default().trim_matches('"')
     }
 
-    /// Returns whether the package may be published.
+    /// Returns whether the package is part of the library. The harness in `xtask` is not.
     #[must_use]
     pub fn is_published(&self) -> bool {
-        !self.manifest.contains("publish = false")
+        !self.manifest.contains("publish = false") && !self.dir.starts_with("xtask/")
     }
 
     /// Returns the lines of the section `[header]`.

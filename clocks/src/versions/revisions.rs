@@ -49,7 +49,7 @@ use super::chain::Chain;
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct RevisionStore<K, V> {
-    // The names of these fields are in the snapshots of quorate-coordination, and never change.
+    // The names of these fields are in the snapshots of a `ConsistentCore`, and never change.
     chains: BTreeMap<K, Chain<Revision, Written<V>>>,
     /// The changes since `compacted`: revision, position in the batch, and key. Watchers read them,
     /// and the collector finds garbage with them.

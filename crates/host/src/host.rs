@@ -95,7 +95,7 @@ pub use self::tunnel::grpc::GrpcService;
 pub use self::tunnel::websocket::HttpService;
 
 /// Runs any number of named handles, its *parts*, on one port and one directory. Cheap to clone.
-/// The [front page](crate) has an example.
+/// The module `quorate::host` has an example.
 ///
 /// Each handle has a function `on(&host, name)`. The host runs until [`stop`](Self::stop), or until
 /// it and the handles of all its parts are dropped.

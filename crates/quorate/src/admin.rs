@@ -1,9 +1,9 @@
-//! The means with which an operator watches, saves and repairs a node.
+//! The status of a [`Node`](crate::Node), its backups, and repairs of a stopped one.
 
-pub(crate) mod backup;
-#[cfg(feature = "tracing")]
-pub(crate) mod events;
-pub(crate) mod health;
-pub(crate) mod meter;
-pub(crate) mod offline;
-pub(crate) mod status;
+pub use crate::engine::admin::backup::{
+    Backup, BackupError, BackupInfo, force_restore, restore, verify_backup,
+};
+pub use crate::engine::admin::health::Health;
+pub use crate::engine::admin::offline::{found_alone, recover_alone, skip_entry};
+pub use crate::engine::admin::status::{PeerProblem, Reason, ShardCounts, Status, Summary};
+pub use crate::engine::protocol::cluster_id::ClusterId;

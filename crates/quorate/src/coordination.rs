@@ -13,7 +13,8 @@
 //   and reach the store through `link`.
 // - `expiry` ends the leases of failed processes. It measures time with `working_clock`, which
 //   stands still while the cluster cannot commit.
-// - The script `tests/scripts/locks/a_suspended_holder` shows why locks need fencing tokens.
+// - The script `tests/scripts/coordination/locks/a_suspended_holder` shows why locks need fencing
+//   tokens.
 
 mod candidate;
 mod client;

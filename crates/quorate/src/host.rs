@@ -1,4 +1,7 @@
-//! One process with several handles: one port, one directory and one settings file.
+//! One process with several handles.
+//!
+// The program of the manual needs the module `crdt`.
+#![cfg_attr(any(feature = "crdt", not(doctest)), doc = include_str!("host.md"))]
 
 #[cfg(feature = "grpc")]
 pub use quorate_host::GrpcService;
@@ -11,6 +14,8 @@ pub use quorate_host::{
     Environment, Host, HostBuilder, HostConfig, HostStatus, MemberChange, Operable, PartConfig,
     PartStatus, RequestError, Running, StartError, Status, StopError, verify_backup,
 };
+#[cfg(feature = "tls")]
+pub use quorate_host::{TlsConfig, TlsStage};
 
 /// The type parameter with which [`Host`] implements the traits of the families, such as the one
 /// that `Cluster::on` takes. The compiler infers it.

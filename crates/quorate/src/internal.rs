@@ -8,33 +8,39 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_consensus::raft;
 use quorate_core::NodeId;
 
-use crate::protocol::calls::refusal;
-use crate::server::directory;
-use crate::state::machine::erased;
-use crate::state::work;
+use crate::engine::protocol::calls::refusal;
+use crate::engine::server::directory;
+use crate::engine::state::machine::erased;
+use crate::engine::state::work;
 use crate::{ClientError, Config, Machine, PeerProblem, Reason, StartError};
 
-pub use crate::admin::backup::{StagedBackup, restore_after};
-pub use crate::admin::status::blank_status;
-pub use crate::client::{decode_answer, encode_request, read_bytes, settle_echoes, write_bytes};
-pub use crate::node::part::attach;
-pub use crate::node::remote::admit_command;
-pub use crate::node::start::fitted_log_config;
-pub use crate::protocol::relay::{
-    CopyMessage, Fetch, Piece, PieceRequest, TrialResult, has_entries, leader_lacks,
-};
-pub use crate::server::Server;
-pub use crate::server::directory::{
-    check_sharded, end_recovery, has_lost_log, is_recovering, is_sharded, write_sharded,
-};
-pub use crate::server::part::{BeforeStop, Restore, open_part, open_part_with};
-pub use crate::state::disk::{Buffered, Commits, Export, horizon_of, take_field};
-pub use crate::state::machine::KeyError;
-pub use crate::state::program::program;
-pub use crate::state::work::message_of;
+pub use crate::engine::values::{decode_snapshot, decode_value, encode_snapshot, encode_value};
 pub use sharded::{BackupContent, Ranges, Sharded};
 pub use start::{Resources, Running};
 pub use table::{Table, Ticket};
+
+pub use crate::engine::admin::backup::{StagedBackup, restore_after};
+pub use crate::engine::admin::status::blank_status;
+pub use crate::engine::client::{
+    decode_answer, encode_request, read_bytes, settle_echoes, write_bytes,
+};
+pub use crate::engine::gauge::Gauge;
+pub use crate::engine::node::part::attach;
+pub use crate::engine::node::remote::admit_command;
+pub use crate::engine::node::start::fitted_log_config;
+pub use crate::engine::protocol::calls::ADMIN_QUERY;
+pub use crate::engine::protocol::relay::{
+    CopyMessage, Fetch, Piece, PieceRequest, TrialResult, has_entries, leader_lacks,
+};
+pub use crate::engine::server::Server;
+pub use crate::engine::server::directory::{
+    check_sharded, end_recovery, has_lost_log, is_recovering, is_sharded, write_sharded,
+};
+pub use crate::engine::server::part::{BeforeStop, Restore, open_part, open_part_with};
+pub use crate::engine::state::disk::{Buffered, Commits, Export, horizon_of, take_field};
+pub use crate::engine::state::machine::KeyError;
+pub use crate::engine::state::program::program;
+pub use crate::engine::state::work::message_of;
 
 #[must_use]
 pub fn raft_config(config: &Config) -> raft::Config {
@@ -72,7 +78,7 @@ pub fn read_skip_note(config: &Config) -> Result<Option<String>, StartError> {
 pub async fn write_skip_note(config: &Config, note: String) -> Result<(), StartError> {
     let own_config = config.clone();
     let write = move || directory::write(&own_config, directory::SKIP, note);
-    crate::server::blocking(config.runtime(), write).await
+    crate::engine::server::blocking(config.runtime(), write).await
 }
 
 /// Returns `u8 0 | value`, or `u8 1 | refusal`.
@@ -94,6 +100,3 @@ pub fn decode_result(mut bytes: Bytes) -> Result<Bytes, ClientError> {
         _ => Err(ClientError::Unknown),
     }
 }
-
-/// The name of the query that carries the requests of operators to a sharded node.
-pub const ADMIN_QUERY: &str = "quorate-shards-admin";

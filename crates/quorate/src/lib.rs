@@ -1,70 +1,74 @@
 #![doc = include_str!("../README.md")]
 
-// Where to start reading:
-//
-// - `protocol/relay` wraps Raft with retries, bootstrap, membership changes and snapshots. It
-//   performs no I/O. `protocol/requests` is the deduplication table.
-// - `state` runs the user's code on its own threads, with the state in memory or on disk.
-// - `server` opens the sockets and the directory, and drives the protocol.
-// - `node` connects these three, and is the public handle. `Node<S>` is a thin wrapper around the
-//   untyped `AnyNode`, so most code is compiled once instead of in each user's crate.
-// - `client` is the remote client, and `admin` has backups, offline repairs and the status.
-// - `config` supplies all tasks, times, random numbers and files, so the same server runs alone, on
-//   a host and in virtual time.
-// - `internal` exports the code that `quorate-shards` reuses.
+// `engine` is `Node` with all that it needs, and has its own map of modules. `admin`, `client` and
+// `state` only group its public names. Each module with a feature has the handles of one family,
+// which run that family's cores on a host. `internal` exports the code that `quorate-shards`
+// reuses.
 
-mod admin;
-mod client;
-mod config;
-#[cfg(test)]
-mod conformance;
+pub mod admin;
+pub mod client;
 #[cfg(feature = "consensus")]
 pub mod consensus;
 #[cfg(feature = "coordination")]
 pub mod coordination;
 #[cfg(feature = "crdt")]
 pub mod crdt;
-mod error;
-#[doc(hidden)]
-pub mod gauge;
+mod engine;
 pub mod host;
 #[doc(hidden)]
 pub mod internal;
 #[cfg(feature = "membership")]
 pub mod membership;
-mod node;
-mod protocol;
 #[cfg(feature = "replication")]
 pub mod replication;
-mod server;
 #[doc(hidden)]
 pub mod simulated;
-mod state;
-pub mod store;
+pub mod state;
 #[cfg(feature = "transactions")]
 pub mod transactions;
-#[doc(hidden)]
-pub mod values;
 
 use quorate_codec::node as codec;
 
-pub use admin::backup::{Backup, BackupError, BackupInfo, force_restore, restore, verify_backup};
-pub use admin::health::Health;
-pub use admin::offline::{found_alone, recover_alone, skip_entry};
-pub use admin::status::{PeerProblem, Reason, ShardCounts, Status, Summary};
-pub use bytes::Bytes;
-pub use client::{Client, ClientConfig, ClientError, Right};
-pub use config::{Config, ConfigError};
-pub use error::{ReadError, StartError, StopError, WriteError};
-pub use node::{Node, RequestKey};
-pub use protocol::cluster_id::ClusterId;
-pub use quorate_consensus::{self, Index, NodeId};
-pub use quorate_core::{self, Certainty, ParseIdError};
-pub use quorate_host::{CustomPart, Host, HostConfig, Running};
+// The families without a handle.
+#[cfg(feature = "clocks")]
+#[doc(inline)]
+pub use quorate_clocks as clocks;
+#[cfg(feature = "partitioning")]
+#[doc(inline)]
+pub use quorate_partitioning as partitioning;
+#[cfg(feature = "resilience")]
+#[doc(inline)]
+pub use quorate_resilience as resilience;
+
+// The names of a first program.
+pub use engine::config::{Config, ConfigError};
+pub use engine::error::{ReadError, StartError, StopError, WriteError};
+pub use engine::node::{Node, RequestKey};
+pub use engine::state::machine::StateMachine;
+pub use engine::store;
+#[doc(inline)]
+pub use host::{Host, HostConfig};
+pub use quorate_core::NodeId;
+
+// Short paths for the names of the modules, and the names of other crates in our signatures.
 #[cfg(feature = "tls")]
-pub use quorate_transport::{TlsConfig, TlsStage};
-pub use state::deterministic::assert_deterministic;
-pub use state::disk::{Data, DiskMachine, OnDisk, Pairs};
-pub use state::follow::{Applied, Commands, FollowError};
-pub use state::machine::{Machine, StateMachine};
-pub use state::query::Query;
+#[doc(no_inline)]
+pub use host::{TlsConfig, TlsStage};
+#[doc(no_inline)]
+pub use {
+    admin::{
+        Backup, BackupError, BackupInfo, ClusterId, Health, PeerProblem, Reason, ShardCounts,
+        Status, Summary, force_restore, found_alone, recover_alone, restore, skip_entry,
+        verify_backup,
+    },
+    bytes::Bytes,
+    client::{Client, ClientConfig, ClientError, Query, Right},
+    host::{CustomPart, Running},
+    quorate_consensus::Index,
+    quorate_core::{Certainty, ParseIdError},
+    state::{
+        Applied, Commands, Data, DiskMachine, FollowError, Machine, OnDisk, Pairs,
+        assert_deterministic,
+    },
+};
+pub use {quorate_consensus, quorate_core};

@@ -21,34 +21,35 @@ use quorate_consensus::raft::{ReadPolicy, Record};
 use quorate_core::{Instant, NodeId, SplitMix64, StorageError, Wire};
 use quorate_transport::Application as _;
 
-use crate::admin::backup::verify_backup;
 use crate::codec;
-use crate::config::Config;
-use crate::error::{ReadError, StartError, StopError, WriteError};
-use crate::node::RequestKey;
-use crate::node::dispatcher::{Dispatcher, Progress};
-use crate::protocol::calls;
-use crate::protocol::entry::{Entry, Member};
-use crate::protocol::identity::Credentials;
-use crate::protocol::relay::{Content, Setup};
-use crate::state::follow::Followers;
-use crate::state::keeper::{Kept, in_memory};
-use crate::state::machine::erased::{self, AnyAnswer, downcast};
-use crate::state::machine::{Machine, StateMachine};
-use crate::state::replicated::Replicated;
-use crate::state::reply::Reply;
-use crate::state::{Caller, Task, View};
+use crate::engine::admin::backup::verify_backup;
+use crate::engine::config::Config;
+use crate::engine::error::{ReadError, StartError, StopError, WriteError};
+use crate::engine::node::RequestKey;
+use crate::engine::node::dispatcher::{Dispatcher, Progress};
+use crate::engine::protocol::calls;
+use crate::engine::protocol::entry::{Entry, Member};
+use crate::engine::protocol::identity::Credentials;
+use crate::engine::protocol::relay::{Content, Setup};
+use crate::engine::state::follow::Followers;
+use crate::engine::state::keeper::{Kept, in_memory};
+use crate::engine::state::machine::erased::{self, AnyAnswer, downcast};
+use crate::engine::state::machine::{Machine, StateMachine};
+use crate::engine::state::replicated::Replicated;
+use crate::engine::state::reply::Reply;
+use crate::engine::state::{Caller, Task, View};
 
-pub use crate::protocol::directory_numbers::DirectoryNumbers;
-pub use crate::protocol::identity::Identity;
-pub use crate::protocol::relay::{
-    Delivery, Event, Limits, Message, Notes, Piece, PieceRequest, Relay, StoreOrder, Unwritten,
-};
-pub use crate::protocol::requests::Request;
-pub use crate::state::replicated::Encoding;
 pub use backup::restore;
 pub use disk::OpenStore;
 pub use remote::{RemoteCall, RemoteClient, RemoteReply, RunningCall};
+
+pub use crate::engine::protocol::directory_numbers::DirectoryNumbers;
+pub use crate::engine::protocol::identity::Identity;
+pub use crate::engine::protocol::relay::{
+    Delivery, Event, Limits, Message, Notes, Piece, PieceRequest, Relay, StoreOrder, Unwritten,
+};
+pub use crate::engine::protocol::requests::Request;
+pub use crate::engine::state::replicated::Encoding;
 
 /// The state of a simulated node, and the requests that wait for it.
 pub struct Application<S: Machine> {
@@ -316,11 +317,16 @@ pub fn read_back<S: StateMachine>(bytes: &Bytes) -> usize {
     }
     _ = Credentials::decode(&mut bytes.clone());
     _ = DirectoryNumbers::from_file(bytes);
-    crate::state::disk::read_back(bytes);
+    crate::engine::state::disk::read_back(bytes);
     _ = verify_backup(&bytes[..]);
     if let Ok(call) = calls::Call::decode(&mut bytes.clone()) {
         if let calls::Operation::Write { batch, .. } = &call.operation {
-            _ = crate::node::remote::admit(erased::machine::<S>(), batch, NodeId(1), usize::MAX);
+            _ = crate::engine::node::remote::admit(
+                erased::machine::<S>(),
+                batch,
+                NodeId(1),
+                usize::MAX,
+            );
         }
         assert_eq!(calls::Call::decode(&mut encoded(&call)), Ok(call));
     }

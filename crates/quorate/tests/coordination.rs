@@ -15,7 +15,7 @@ mod own_leases;
 mod picture;
 mod properties;
 mod recovery;
-mod scripts;
+pub(crate) mod scripts;
 pub(crate) mod store;
 mod watch_sets;
 mod watches;

@@ -26,7 +26,13 @@ use crate::slow::Slow;
 
 #[test]
 fn every_script_has_the_expected_answers() {
-    check_stories(|_, text| goldenscript::generate(&mut Cluster::new(), text));
+    check_stories(|place, text| match place.strip_prefix("coordination/") {
+        #[cfg(feature = "coordination")]
+        Some(place) => crate::coordination::scripts::tell(place, text),
+        #[cfg(not(feature = "coordination"))]
+        Some(_) => Ok(text.to_owned()),
+        None => Ok(goldenscript::generate(&mut Cluster::new(), text)?),
+    });
 }
 
 #[test]

@@ -16,7 +16,7 @@ use std::fmt;
 /// | `Number`, `Quorum` | if every backup that has it is unreachable or has left the in-sync set |
 /// | `All` | never |
 ///
-/// `cargo run --release --example replication_copies` kills a primary and counts the lost entries.
+/// `cargo example replication_copies` kills a primary and counts the lost entries.
 #[doc(alias("acks", "write concern", "consistency level"))]
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]

@@ -2,8 +2,8 @@
 
 use std::fmt::Debug;
 
+use quorate::internal::{decode_value, encode_value};
 use quorate::replication::simulated::Packet;
-use quorate::values::{decode_value, encode_value};
 use quorate_core::{Bytes, BytesMut, Storage as _, Wire};
 use quorate_replication::primary::{Index, LogStore, Message, Record, Roles};
 use quorate_replication::{Copies, NodeId};

@@ -47,7 +47,7 @@ pub use self::read::ReadError;
 ///
 /// In a picture, time runs downwards. Each node has a column that shows its role and term, with
 /// faults drawn behind it. Clients are on the right, with a bar for each operation. Messages are
-/// arrows, and lost ones end in a cross. `cargo run --example sim_trace` draws a recording from the
+/// arrows, and lost ones end in a cross. `cargo example sim_trace` draws a recording from the
 /// command line, and `crates/sim/pictures/token_reused.svg` in the repository is a sample.
 ///
 /// # Examples

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::{StateMachine, values};
+use quorate::{StateMachine, internal};
 use quorate_sim::Draw;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -82,7 +82,7 @@ impl<S: StateMachine> Model<S> {
         let position = self.log.len();
         let before = self.state.clone();
         let answer = self.log[position - 1].apply_to(&mut self.state, position)?;
-        values::encode_value(&answer).map_err(|why| {
+        internal::encode_value(&answer).map_err(|why| {
             Finding::new(READ_BACK, format!("the answer to command {position} is lost: {why}"))
         })?;
         self.views.push(self.rules.view(&self.state, Some(&answer))?);
@@ -214,7 +214,7 @@ impl Entry {
         state: &mut S,
         position: usize,
     ) -> Result<S::Answer, Finding> {
-        let command = values::decode_value(&self.bytes)
+        let command = internal::decode_value(&self.bytes)
             .map_err(|why| Finding::new(READ_BACK, format!("command {position}: {why}")))?;
         guarded(&format!("command {position}"), || Ok(state.apply(command)))
     }
@@ -276,8 +276,8 @@ fn is_equal<T: Serialize + DeserializeOwned + Send>(
     if found.digest() != expected.digest() {
         return false;
     }
-    let Ok(bytes) = values::encode_value(value) else { return false };
-    let read_back = || Tree::of(&values::decode_value::<T>(&bytes).ok()?).ok();
+    let Ok(bytes) = internal::encode_value(value) else { return false };
+    let read_back = || Tree::of(&internal::decode_value::<T>(&bytes).ok()?).ok();
     let copies: Vec<Tree> = (0..TRIES).filter_map(|_| read_back()).collect();
     found.matches(expected, &Vec::from_iter(&copies))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::{NodeId, StateMachine, values};
+use quorate::{NodeId, StateMachine, internal};
 use quorate_sim::Draw;
 
 use crate::finding::{Finding, READ_BACK, SNAPSHOTS, guarded};
@@ -124,7 +124,7 @@ impl<S: StateMachine> Replicas for States<S> {
         let command =
             guarded("the closure that draws commands", || Ok((rules.command)(&mut draw, state)))?;
         let text = Tree::of(&command).map_or_else(|_| "a command".to_owned(), |it| it.brief());
-        let bytes = values::encode_value(&command)
+        let bytes = internal::encode_value(&command)
             .map_err(|why| Finding::new(READ_BACK, format!("nodes refuse {text}: {why}")))?;
         self.drawn.insert(write, (Entry { bytes, text: text.clone() }, command));
         Ok(text)
@@ -146,19 +146,21 @@ impl<S: StateMachine> Replicas for States<S> {
     }
 
     fn save(&mut self, node: NodeId, position: usize) -> Result<(), Finding> {
-        let bytes = values::encode_snapshot(self.replicas[&node].state.clone()).map_err(|why| {
-            let why = format!("{node} cannot write a snapshot after command {position}: {why}");
-            Finding::new(SNAPSHOTS, why)
-        })?;
+        let bytes =
+            internal::encode_snapshot(self.replicas[&node].state.clone()).map_err(|why| {
+                let why = format!("{node} cannot write a snapshot after command {position}: {why}");
+                Finding::new(SNAPSHOTS, why)
+            })?;
         self.snapshots.insert(position, bytes);
         Ok(())
     }
 
     fn restore(&mut self, node: NodeId, position: usize) -> Result<(), Finding> {
-        let state = values::decode_snapshot(self.snapshots[&position].clone()).map_err(|why| {
-            let why = format!("{node} cannot read a snapshot after command {position}: {why}");
-            Finding::new(SNAPSHOTS, why)
-        })?;
+        let state =
+            internal::decode_snapshot(self.snapshots[&position].clone()).map_err(|why| {
+                let why = format!("{node} cannot read a snapshot after command {position}: {why}");
+                Finding::new(SNAPSHOTS, why)
+            })?;
         self.replicas.insert(node, Replica { state, restored_at: Some(position) });
         // A snapshot of the default state proves nothing.
         if position > 0 {

@@ -27,7 +27,7 @@
 //!
 //! In this program, a bank crashes in the middle of a payment and comes back, and no order is
 //! charged twice. It needs the tokio features `sync` and `time`. For a longer demonstration, run
-//! `cargo run --release --example transport_calls` in the repository.
+//! `cargo example transport_calls` in the repository.
 //!
 //! ```rust
 //! use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};

@@ -2,9 +2,9 @@
 //! for tests.
 //!
 //! ```text
-//! cargo run -q --example consensus_script -- consensus/tests/scripts/election
+//! cargo example consensus_script -- consensus/tests/scripts/election
 //! printf 'cluster n1 n2 n3\ncampaign n1\nstabilize\nstate\n' |
-//!     cargo run -q --example consensus_script
+//!     cargo example consensus_script
 //! ```
 //!
 //! Each line of a script is a command, and `--help` lists them. A script whose first command begins

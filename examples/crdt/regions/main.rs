@@ -2,8 +2,8 @@
 //! disk fail.
 //!
 //! ```text
-//! cargo run --release --example crdt_regions
-//! cargo run --release --example crdt_regions -- node --id 1 --listen 127.0.0.1:7401 \
+//! cargo example crdt_regions
+//! cargo example crdt_regions -- node --id 1 --listen 127.0.0.1:7401 \
 //!     --peer 2=127.0.0.1:7402 --peer 3=127.0.0.1:7403 --data /tmp/region1
 //! ```
 //!

@@ -1,7 +1,7 @@
 //! Processes keep a list of each other over UDP, while some crash, restart, freeze and leave.
 //!
 //! ```text
-//! cargo run --release --example membership_cluster
+//! cargo example membership_cluster
 //! membership_cluster node --id 1 --address 127.0.0.1:7301
 //! membership_cluster node --id 2 --address 127.0.0.1:7302 --seed 127.0.0.1:7301
 //! ```

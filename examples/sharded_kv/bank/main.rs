@@ -1,7 +1,7 @@
 //! Three processes move money between accounts, and are killed in the middle of their commits.
 //! `bank.rs` is the whole bank; this file tests it.
 //!
-//! `cargo run --release --example sharded_bank`
+//! `cargo example sharded_bank`
 
 #![expect(clippy::print_stdout, reason = "the demo reports its steps")]
 

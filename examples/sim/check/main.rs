@@ -1,7 +1,7 @@
 //! Linearizability Checking: checks recorded histories of clients on the command line.
 //!
 //! ```text
-//! cargo run --release --example sim_check -- linear --model register --format jepsen FILE..
+//! cargo example sim_check -- linear --model register --format jepsen FILE..
 //! FILE not linearizable
 //! ```
 //!
@@ -13,7 +13,7 @@
 //! the names of the violations:
 //!
 //! ```text
-//! cargo run --release --example sim_check -- list-append --model serializable --explain FILE..
+//! cargo example sim_check -- list-append --model serializable --explain FILE..
 //! FILE invalid G1c G2-item
 //! ```
 //!

@@ -2,7 +2,7 @@
 //! crash point of the protocol.
 //!
 //! ```text
-//! cargo run --release --example transactions_bank
+//! cargo example transactions_bank
 //! ```
 //!
 //! Start with `node.rs`, which is the bank. The other files crash it: `points.rs` lists the crash

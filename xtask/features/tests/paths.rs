@@ -29,8 +29,8 @@ proptest! {
         assert_eq!(quorate_codec::decode::<Document>(&bytes)?, document);
 
         let state = Archive(vec![document]);
-        let snapshot = quorate::values::encode_snapshot(state.clone()).unwrap();
-        assert_eq!(quorate::values::decode_snapshot(snapshot), Ok(state));
+        let snapshot = quorate::internal::encode_snapshot(state.clone()).unwrap();
+        assert_eq!(quorate::internal::decode_snapshot(snapshot), Ok(state));
     }
 }
 

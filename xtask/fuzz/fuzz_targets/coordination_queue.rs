@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use libfuzzer_sys::fuzz_target;
 use quorate::coordination::{JobId, QueueAction, QueueCommand, QueueLimits, QueueStore};
-use quorate::values::{decode_value, encode_value};
+use quorate::internal::{decode_value, encode_value};
 use quorate::{StateMachine as _, assert_deterministic};
 
 fuzz_target!(|input: &[u8]| {

@@ -32,6 +32,10 @@ fn check_page(tree: &Tree, package: Package<'_>, findings: &mut Vec<String>) {
         findings.push(format!("{path}:1: include the README as the documentation of `lib.rs`"));
     }
     let page = read("README.md");
+    // The page of such a crate only names the one to add.
+    if page.contains("Do not add this crate.") {
+        return;
+    }
     let command = format!("cargo add {} --git URL", package.name());
     let mut first_screen = page.lines().take(FIRST_SCREEN_LINES);
     if is_library && !first_screen.any(|line| line.starts_with(&command)) {

@@ -13,7 +13,6 @@ pub(super) fn check(tree: &Tree) -> Vec<String> {
         if package.is_published() {
             check_publishing(tree, package, &mut findings);
             check_lints(package, &mut findings);
-            check_arrows(package, &mut findings);
             check_dev_dependencies(package, &mut findings);
         }
     }
@@ -67,21 +66,6 @@ fn check_unit_tests(tree: &Tree, package: Package<'_>, findings: &mut Vec<String
     }
 }
 
-/// A crate depends only on crates of lower layers.
-fn check_arrows(package: Package<'_>, findings: &mut Vec<String>) {
-    let path = package.path;
-    let from = package.name();
-    let below = ARROWS.iter().find(|(name, _)| *name == from).map_or(LEAF, |(_, to)| *to);
-    let is_ours = |name: &&str| ["quorate", "xtask"].contains(name) || name.starts_with("quorate-");
-    for to in package.dependencies().filter(is_ours) {
-        if !below.contains(&to) {
-            findings.push(format!(
-                "{path}:1: {from} must not depend on {to}: connect them in an example"
-            ));
-        }
-    }
-}
-
 /// The tests of a crate must not have to build the commands for developers.
 fn check_dev_dependencies(package: Package<'_>, findings: &mut Vec<String>) {
     if package.section("dev-dependencies").any(|line| line.starts_with("xtask")) {
@@ -111,81 +95,6 @@ fn check_examples(tree: &Tree, package: Package<'_>, findings: &mut Vec<String>)
         }
     }
 }
-
-/// The crates of the workspace that a crate may depend on. All others may depend on [`LEAF`].
-const ARROWS: &[(&str, &[&str])] = &[
-    ("quorate-core", &[]),
-    ("quorate-sim", &["quorate-core", "quorate-check"]),
-    ("quorate-raft-store", &["quorate-core", "quorate-consensus", "quorate-wal"]),
-    (
-        "quorate",
-        &[
-            "quorate-core",
-            "quorate-codec",
-            "quorate-consensus",
-            "quorate-host",
-            "quorate-wal",
-            "quorate-raft-store",
-            "quorate-transport",
-        ],
-    ),
-    (
-        "quorate-pool",
-        &[
-            "quorate-core",
-            "quorate-membership",
-            "quorate-partitioning",
-            "quorate-resilience",
-            "quorate-transport",
-        ],
-    ),
-    ("quorate-testing", &["quorate", "quorate-raft-store", "quorate-sim", "quorate-wal"]),
-    (
-        "quorate-postgres",
-        &["quorate-core", "quorate-object-store", "quorate-resilience", "quorate-transactions"],
-    ),
-    (
-        "quorate-shards",
-        &[
-            "quorate",
-            "quorate-clocks",
-            "quorate-codec",
-            "quorate-consensus",
-            "quorate-core",
-            "quorate-host",
-            "quorate-partitioning",
-            "quorate-raft-store",
-            "quorate-transactions",
-            "quorate-transport",
-            "quorate-wal",
-        ],
-    ),
-    ("quorate-redb", &["quorate", "quorate-core", "quorate-wal"]),
-    (
-        "quorate-replication",
-        &["quorate-core", "quorate-clocks", "quorate-consensus", "quorate-host", "quorate-wal"],
-    ),
-    (
-        "quorate-cli",
-        &["quorate", "quorate-host", "quorate-object-store", "quorate-shards", "quorate-transport"],
-    ),
-    ("quorate-object-store", &["quorate-core", "quorate-clocks", "quorate-transport"]),
-    ("quorate-coordination", &["quorate-core", "quorate", "quorate-clocks", "quorate-host"]),
-    ("quorate-codec", &[]),
-    ("quorate-membership", &["quorate-core", "quorate-host"]),
-    ("quorate-host", &["quorate-core", "quorate-transport", "quorate-wal"]),
-    ("quorate-consensus", &["quorate-core", "quorate-codec", "quorate-host"]),
-    (
-        "quorate-crdt",
-        &["quorate-core", "quorate-clocks", "quorate-codec", "quorate-host", "quorate-membership"],
-    ),
-    (
-        "quorate-transactions",
-        &["quorate-core", "quorate-clocks", "quorate-codec", "quorate-host", "quorate-transport"],
-    ),
-];
-
-const LEAF: &[&str] = &["quorate-core"];
 
 #[cfg(test)]
 mod tests {
@@ -217,14 +126,7 @@ mod tests {
         finds(&GOOD.replace("[lints]", "[lint]"), &["`[lints] workspace = true`"]);
         finds(&GOOD.replace("bench = false", ""), &["`[lib] bench = false`"]);
         finds(&GOOD.replace("[lib]\nbench = false\n", ""), &["`[lib] bench = false`"]);
-        let upward = GOOD.replace("[dev-", "quorate-consensus.workspace = true\n[dev-");
-        finds(&upward, &["quorate-wal must not depend on quorate-consensus"]);
-        let node = GOOD.replace("[dev-", "quorate.workspace = true\n[dev-");
-        finds(&node, &["quorate-wal must not depend on quorate:"]);
         finds(&GOOD.replace("quorate-sim.workspace", "xtask.workspace"), &["remove `xtask`"]);
-        let hidden = format!("{GOOD}\n[target.'cfg(unix)'.dependencies]\nquorate-sim = \"1\"\n");
-        finds(&hidden, &["quorate-wal must not depend on quorate-sim"]);
-        finds(&GOOD.replace("quorate-wal", "quorate-core"), &["must not depend on quorate-core"]);
     }
 
     #[test]
@@ -238,18 +140,6 @@ mod tests {
         finds(&manifest, tested, &["the tests of wal/src/log.rs never run"]);
         finds(&manifest, "", &[]);
         finds(GOOD, tested, &[]);
-    }
-
-    #[test]
-    fn a_crate_may_depend_on_lower_layers() {
-        let crdt = GOOD
-            .replace("quorate-wal", "quorate-crdt")
-            .replace("[dev-", "quorate-clocks.workspace = true\n[dev-");
-        let licenses = [("crdt/LICENSE-MIT", ""), ("crdt/LICENSE-APACHE", "")];
-        expect(check, &[("crdt/Cargo.toml", &crdt), licenses[0], licenses[1]], &[]);
-        let private = "[package]\nname = \"quorate-benches\"\npublish = false\n\
-            [dependencies]\nquorate-wal.workspace = true\n";
-        expect(check, &[("benches/Cargo.toml", private)], &[]);
     }
 
     #[test]

@@ -66,7 +66,8 @@ fn variant(line: &str) -> Option<&str> {
 
 /// Protocols that users do not see. The scripts of their crates have what callers ask and get.
 const HIDDEN: &[&str] = &[
-    "crates/quorate/src/protocol/relay.rs",
+    "crates/quorate/src/engine/protocol/relay.rs",
+    "crates/quorate/src/replication/combined.rs",
     "crates/shards/src/relay.rs",
     "crates/shards/src/simulated.rs",
 ];

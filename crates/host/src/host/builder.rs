@@ -24,7 +24,7 @@ use crate::StartError;
 /// With the runtime and the disks of `quorate-sim`, a whole service runs from a seed:
 ///
 /// ```
-/// use quorate_host::{Host, HostConfig, NodeId};
+/// use quorate::{Host, HostConfig, NodeId};
 /// use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 ///
 /// let time = VirtualTime::new();
@@ -35,7 +35,7 @@ use crate::StartError;
 /// let builder = Host::builder(config).runtime(network.runtime(NodeId(1)));
 /// let host = time.run(builder.disks(|_part| Ok(Disk::new())).start())?;
 /// assert!(time.run(host.status()).warnings.is_empty());
-/// # Ok::<(), quorate_host::StartError>(())
+/// # Ok::<(), quorate::host::StartError>(())
 /// ```
 #[must_use = "call `start`"]
 pub struct HostBuilder {

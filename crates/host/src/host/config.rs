@@ -143,7 +143,7 @@ impl HostConfig {
             return Err(invalid("peers", format!("add the address of {} itself", self.node)));
         }
         if cfg!(not(feature = "http")) && self.http_address.is_some() {
-            let reason = "this binary was built without the feature `http` of quorate-host";
+            let reason = "this binary was built without the feature `http` of quorate";
             return Err(invalid("http_address", reason));
         }
 

@@ -28,7 +28,8 @@ use crate::security::Right;
 ///
 /// ```
 /// use futures::future::{BoxFuture, FutureExt as _, ready};
-/// use quorate_host::{CustomPart, Host, NodeId, Operable, PartStatus};
+/// use quorate::host::{Operable, PartStatus};
+/// use quorate::{CustomPart, Host, NodeId};
 /// use quorate_transport::tcp::Tcp;
 ///
 /// struct Logs;

@@ -80,8 +80,8 @@ impl<'a> Url<'a> {
         match scheme {
             "http" if cfg!(feature = "websocket") => {}
             "grpc" if cfg!(feature = "grpc") => {}
-            "http" => return Err("it needs the feature `websocket` of quorate-host"),
-            "grpc" => return Err("it needs the feature `grpc` of quorate-host"),
+            "http" => return Err("it needs the feature `websocket` of quorate"),
+            "grpc" => return Err("it needs the feature `grpc` of quorate"),
             _ => return Err(OTHER_SCHEME),
         }
 

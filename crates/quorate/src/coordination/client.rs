@@ -60,7 +60,7 @@ use crate::{ClientConfig, ConfigError};
 /// }
 /// ```
 ///
-/// [`ConsistentCore`]: crate::coordination::ConsistentCore
+/// [`ConsistentCore`]: super::ConsistentCore
 #[derive(Clone)]
 pub struct Client {
     remote: crate::Client<Store>,
@@ -89,7 +89,7 @@ impl Client {
         &self.remote
     }
 
-    /// Like [`ConsistentCore::with_ttl`](crate::coordination::ConsistentCore::with_ttl). A member that hangs
+    /// Like [`ConsistentCore::with_ttl`](super::ConsistentCore::with_ttl). A member that hangs
     /// delays a renewal by a quarter of [`ClientConfig::timeout`], so keep that at most the ttl.
     #[must_use]
     pub fn with_ttl(&self, ttl: Duration) -> Self {
@@ -157,7 +157,7 @@ impl Client {
         Watch::new(Arc::downgrade(&self.process), keys.into(), Some(first))
     }
 
-    /// Like [`ConsistentCore::lock`](crate::coordination::ConsistentCore::lock). Clients and members share one
+    /// Like [`ConsistentCore::lock`](super::ConsistentCore::lock). Clients and members share one
     /// queue.
     ///
     /// # Errors
@@ -168,7 +168,7 @@ impl Client {
         self.campaign(name, "").await
     }
 
-    /// Like [`ConsistentCore::campaign`](crate::coordination::ConsistentCore::campaign).
+    /// Like [`ConsistentCore::campaign`](super::ConsistentCore::campaign).
     ///
     /// # Errors
     ///

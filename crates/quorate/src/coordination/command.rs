@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::coordination::keys::copy;
 use crate::coordination::{Limits, Txn};
 
-/// A change of a [`Store`](crate::coordination::Store). Its answer is a `Result<Applied, Refused>`.
+/// A change of a [`Store`](super::Store). Its answer is a `Result<Applied, Refused>`.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[non_exhaustive]
 pub enum Command {

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::coordination::leases::Checkpoints;
 use crate::coordination::queries::{AwaitChanges, AwaitTurn, Holder, List};
 use crate::coordination::{Command, Due, QueueCommand, QueueError, Refused, Store};
-use crate::values::{decode_value, encode_value};
+use crate::engine::values::{decode_value, encode_value};
 use crate::{Machine, Query};
 
 #[test]

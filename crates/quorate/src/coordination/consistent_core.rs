@@ -46,12 +46,12 @@ use crate::{Config, Host, Node, StartError};
 /// second, so millions of leases delay writes.
 ///
 /// A transaction may read or delete at most 128 ranges, and must fit into
-/// [`Config::max_command_bytes`]. [`Limits`](crate::coordination::Limits) bounds the size of the store.
+/// [`Config::max_command_bytes`]. [`Limits`](super::Limits) bounds the size of the store.
 ///
 /// # After data loss
 ///
 /// A restore or a recovery ends all leases, unless you use
-/// [`restore_with_leases`](crate::coordination::restore_with_leases). The revision jumps to the current time in
+/// [`restore_with_leases`](super::restore_with_leases). The revision jumps to the current time in
 /// microseconds, so fencing tokens keep increasing as long as that clock is right. Resumed watches
 /// fail as compacted. A running `Client` fails with `OtherCluster`, and must be recreated.
 ///
@@ -105,7 +105,7 @@ impl ConsistentCore {
     ///
     /// See [`StartError`].
     ///
-    /// [`Client`]: crate::coordination::Client
+    /// [`Client`]: super::Client
     pub async fn start(config: Config) -> Result<Self, StartError> {
         start_member(config).await
     }

@@ -23,7 +23,7 @@ pub enum Failed {
     /// The node could not write.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// A [`Client`](crate::coordination::Client) has no answer.
+    /// A [`Client`](super::Client) has no answer.
     #[error(transparent)]
     Client(#[from] ClientError),
 }

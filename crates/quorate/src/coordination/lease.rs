@@ -17,7 +17,7 @@ use crate::coordination::{Command, Failed, LeaseId, Refused, Txn};
 /// without waiting. After [`lost`](Self::lost), take a new lease and write the keys again.
 ///
 /// The store has no clock. The members measure the age of each renewal, and write
-/// [`Command::Expire`] once it reaches the ttl. [`Leases`](crate::coordination::Leases) explains this, and offers
+/// [`Command::Expire`] once it reaches the ttl. [`Leases`](super::Leases) explains this, and offers
 /// the same to a state machine of your own.
 ///
 /// # Invariants
@@ -123,7 +123,7 @@ impl Lease {
     /// # Errors
     ///
     /// [`Refused::NoLease`] if the lease has ended, and the errors of
-    /// [`ConsistentCore::put`](crate::coordination::ConsistentCore::put).
+    /// [`ConsistentCore::put`](super::ConsistentCore::put).
     pub async fn put(
         &self,
         key: impl AsRef<[u8]>,

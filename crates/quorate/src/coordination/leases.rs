@@ -14,7 +14,7 @@ use crate::coordination::expiry::Ages;
 /// server, for example, or reservations.
 ///
 /// The table has no clock, and changes only in `apply`. Each grant or renewal stamps its lease with
-/// the next number of a counter. An [`Expiry`](crate::coordination::Expiry) at each node measures the age of
+/// the next number of a counter. An [`Expiry`](super::Expiry) at each node measures the age of
 /// these numbers, and writes a command with the leases that are [`Due`].
 ///
 /// ```text

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The limits of a [`Store`](crate::coordination::Store). They are part of the replicated state, because members
+/// The limits of a [`Store`](super::Store). They are part of the replicated state, because members
 /// with different limits would have different states.
 ///
 /// # Examples
@@ -31,7 +31,7 @@ pub struct Limits {
     /// Older revisions are dropped, which ends the watches that lack them. Default: 32 MiB.
     pub max_history_bytes: u64,
     /// The length of the keys and values that one transaction returns. Every member encodes them,
-    /// and a [`Client`](crate::coordination::Client) receives at most 8 MiB. Default: 1 MiB.
+    /// and a [`Client`](super::Client) receives at most 8 MiB. Default: 1 MiB.
     pub max_read_bytes: u32,
 }
 

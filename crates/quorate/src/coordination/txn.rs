@@ -85,7 +85,7 @@ impl Txn {
     /// Makes a transaction that succeeds only while `lock` is held. The store decides this, so it
     /// is also safe in a process that was suspended.
     ///
-    /// A lost lock is a false condition, and no error: check [`succeeded`](crate::coordination::Applied). The
+    /// A lost lock is a false condition, and no error: check [`succeeded`](super::Applied). The
     /// transaction in [`otherwise`](Self::otherwise) then runs, so guard its writes by `under`,
     /// too.
     pub fn under(lock: &Lock) -> Self {
@@ -127,7 +127,7 @@ impl Txn {
     }
 
     /// Adds a write that keeps the lease of the key. Like the next two, it refuses the transaction
-    /// as [`NoKey`](crate::coordination::Refused::NoKey) if the key does not exist.
+    /// as [`NoKey`](super::Refused::NoKey) if the key does not exist.
     #[doc(alias = "ignore_lease")]
     pub fn set_value(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         self.then(Operation::SetValue { key: copy(key), value: Some(copy(value)) })
@@ -149,7 +149,7 @@ impl Txn {
         self.then(Operation::Delete(keys.into()))
     }
 
-    /// Adds `inner` as one operation, whose result is a [`Done::Nested`](crate::coordination::Done::Nested). A
+    /// Adds `inner` as one operation, whose result is a [`Done::Nested`](super::Done::Nested). A
     /// false condition of `inner` skips only its own operations. Like all conditions, it sees the
     /// store before the outermost transaction.
     ///
@@ -181,7 +181,7 @@ impl Txn {
     }
 
     /// Runs `other` instead, with its own conditions, if a condition of this transaction is false.
-    /// The transaction has then not [`succeeded`](crate::coordination::Applied::succeeded).
+    /// The transaction has then not [`succeeded`](super::Applied::succeeded).
     pub fn otherwise(mut self, other: Self) -> Self {
         self.otherwise.extend(other.into_branches());
         self

@@ -25,7 +25,7 @@ use crate::{Client, ReadError};
 /// [`require_leader`](Self::require_leader) to learn of that.
 ///
 /// A watch is a position in the history, and has no queue. At a member, it sends no message. That
-/// of a [`Client`](crate::coordination::Client) reports an outage only at its start, or with `require_leader`.
+/// of a [`Client`](super::Client) reports an outage only at its start, or with `require_leader`.
 ///
 /// Source: Joshi, "Patterns of Distributed Systems" (2023), State Watch.
 ///
@@ -70,7 +70,7 @@ pub struct Watch {
 #[non_exhaustive]
 pub struct Changes {
     /// The reader has all changes up to this revision. Pass the next one to
-    /// [`watch_from`](crate::coordination::ConsistentCore::watch_from) to continue, at any member.
+    /// [`watch_from`](super::ConsistentCore::watch_from) to continue, at any member.
     pub revision: Revision,
     /// The changes, oldest first.
     pub changes: Vec<Change>,

@@ -29,8 +29,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, MutexGuard};
 
+use crate::engine::values;
 use crate::internal::{attach, open_part};
-use crate::{ClientConfig, Config, ConfigError, Host, Node, StartError, values};
+use crate::{ClientConfig, Config, ConfigError, Host, Node, StartError};
 
 pub use self::command::{QueueAction, QueueAnswer, QueueCommand};
 pub use self::error::QueueError;

@@ -61,7 +61,7 @@ use super::{Value, value};
 /// }
 /// ```
 ///
-/// `cargo run --release --example crdt_cart` runs three such processes through a partition, a crash
+/// `cargo example crdt_cart` runs three such processes through a partition, a crash
 /// and a lost disk.
 #[derive(Clone, Debug)]
 pub struct Replicated {

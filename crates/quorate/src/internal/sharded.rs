@@ -11,12 +11,12 @@ use quorate_consensus::Index;
 use quorate_core::NodeId;
 
 use super::{Resources, Ticket};
-use crate::admin::backup::{Backup, BackupError, sharded_backup};
-use crate::admin::meter::{Kind, Outcome, Stopwatch, Timed};
-use crate::node::dispatcher::Progress;
-use crate::protocol::batch::{Batch, BatchAnswers};
-use crate::protocol::calls::{Answer, Call, Operation};
-use crate::server::service::{Authorizer, Backend, ClientService, value_of};
+use crate::engine::admin::backup::{Backup, BackupError, sharded_backup};
+use crate::engine::admin::meter::{Kind, Outcome, Stopwatch, Timed};
+use crate::engine::node::dispatcher::Progress;
+use crate::engine::protocol::batch::{Batch, BatchAnswers};
+use crate::engine::protocol::calls::{Answer, Call, Operation};
+use crate::engine::server::service::{Authorizer, Backend, ClientService, value_of};
 use crate::{ClientError, Config, Health, ReadError, Status, StopError};
 
 /// The work of a sharded node. Commands, queries and answers have its own formats.
@@ -97,7 +97,7 @@ impl<R: Ranges> Sharded<R> {
 
     #[cfg(feature = "metrics")]
     pub async fn metrics(&self) -> Result<String, ReadError> {
-        Ok(crate::node::metrics::text_of(&ClientService(self).registry().await?))
+        Ok(crate::engine::node::metrics::text_of(&ClientService(self).registry().await?))
     }
 
     /// Counts and times a write for the metrics.

@@ -12,21 +12,19 @@ use quorate_host::internal::Opening;
 use quorate_transport::{Application, Host};
 
 use super::{Buffered, Ranges, Sharded};
-use crate::admin::meter::{Stopwatch, Timed};
-use crate::node::Ending;
-use crate::node::dispatcher::Progress;
-use crate::node::remote::Backups;
-use crate::node::start::SHARDED_PROTOCOL;
-use crate::protocol::identity::Identity;
-use crate::protocol::relay::{Contact, Rival};
-use crate::server::closing;
-use crate::server::files::Files;
-use crate::server::part::NodeOperations;
-use crate::server::running::Runner;
-use crate::server::service::Authorizer;
-use crate::server::service::Backend as _;
-use crate::server::{Driver, Server, Sockets};
-use crate::state::backlog::Backlogs;
+use crate::engine::admin::meter::{Stopwatch, Timed};
+use crate::engine::node::Ending;
+use crate::engine::node::dispatcher::Progress;
+use crate::engine::node::remote::Backups;
+use crate::engine::node::start::SHARDED_PROTOCOL;
+use crate::engine::protocol::identity::Identity;
+use crate::engine::protocol::relay::{Contact, Rival};
+use crate::engine::server::files::Files;
+use crate::engine::server::part::NodeOperations;
+use crate::engine::server::running::Runner;
+use crate::engine::server::service::{Authorizer, Backend as _};
+use crate::engine::server::{Driver, Server, Sockets, closing};
+use crate::engine::state::backlog::Backlogs;
 use crate::{ClusterId, Config, Reason, StartError, Status, StopError};
 
 /// The connections, the files and the meter of a node.
@@ -164,7 +162,7 @@ impl Resources {
     #[cfg_attr(not(feature = "tracing"), expect(clippy::missing_const_for_fn, reason = "it logs"))]
     pub fn log_change(&self, change: &str) {
         #[cfg(feature = "tracing")]
-        crate::admin::events::report_sharded_change(self.config.node, change);
+        crate::engine::admin::events::report_sharded_change(self.config.node, change);
         _ = change;
     }
 

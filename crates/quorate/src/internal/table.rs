@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_consensus::Index;
 use quorate_core::{DecodeError, Wire};
 
-use crate::protocol::requests::{Group, Key, Known, Request, Requests};
+use crate::engine::protocol::requests::{Group, Key, Known, Request, Requests};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Table(Requests);

@@ -9,15 +9,15 @@ use quorate_core::Instant;
 
 use super::{Application, Relay};
 use crate::ClusterId;
-use crate::admin::backup::{BackupError, BackupInfo, Pieces, restored_records};
 use crate::codec::{Form, Spool};
-use crate::config::Config;
-use crate::error::ReadError;
-use crate::protocol::header::Label;
-use crate::state::machine::Machine;
-use crate::state::replicated::Encoding;
-use crate::state::reply::Reply;
-use crate::state::{Task, View};
+use crate::engine::admin::backup::{BackupError, BackupInfo, Pieces, restored_records};
+use crate::engine::config::Config;
+use crate::engine::error::ReadError;
+use crate::engine::protocol::header::Label;
+use crate::engine::state::machine::Machine;
+use crate::engine::state::replicated::Encoding;
+use crate::engine::state::reply::Reply;
+use crate::engine::state::{Task, View};
 
 impl<S: Machine> Application<S> {
     /// Makes the file of a backup, as `Node::backup` does.

@@ -6,11 +6,11 @@ use quorate_consensus::raft::Record;
 use quorate_core::{Instant, StorageError};
 
 use super::{Application, Options, Relay, setup};
-use crate::config::Config;
-use crate::error::StartError;
-use crate::protocol::relay::Setup;
-use crate::state::disk::{Commits, DiskMachine, OnDisk, Opened, OwnedStore, Tuning};
-use crate::state::machine::erased;
+use crate::engine::config::Config;
+use crate::engine::error::StartError;
+use crate::engine::protocol::relay::Setup;
+use crate::engine::state::disk::{Commits, DiskMachine, OnDisk, Opened, OwnedStore, Tuning};
+use crate::engine::state::machine::erased;
 use crate::store::Store;
 
 /// The store of a node that has not started yet.

@@ -10,14 +10,14 @@ use quorate_consensus::raft::ReadPolicy;
 use quorate_core::{Instant, NodeId};
 
 use super::{Application, Relay};
-use crate::client::{ClientError, Ended, Session, Step, decode_answer, encode_request};
-use crate::error::{ReadError, WriteError};
-use crate::node::remote::admit;
-use crate::protocol::batch::BatchAnswers;
-use crate::protocol::calls::{Answer, Operation};
-use crate::state::machine::{Machine, erased};
-use crate::state::reply::Reply;
-use crate::state::{Caller, Task, View};
+use crate::engine::client::{ClientError, Ended, Session, Step, decode_answer, encode_request};
+use crate::engine::error::{ReadError, WriteError};
+use crate::engine::node::remote::admit;
+use crate::engine::protocol::batch::BatchAnswers;
+use crate::engine::protocol::calls::{Answer, Operation};
+use crate::engine::state::machine::{Machine, erased};
+use crate::engine::state::reply::Reply;
+use crate::engine::state::{Caller, Task, View};
 
 /// The writes of a `Client`. Each has a number of its caller.
 #[derive(Debug)]

@@ -136,7 +136,7 @@ fn the_commands_of_version_2_keep_their_effect() {
     ];
     let answers = Vec::from_iter(newer.iter().map(|command| store.apply(command.clone())));
     let present = (newer, answers, store);
-    let stored = std::fs::read("tests/vectors/version_2").unwrap();
+    let stored = std::fs::read("tests/vectors/coordination/version_2").unwrap();
     assert_eq!(present, rmp_serde::from_slice(&stored).unwrap());
     assert!(rmp_serde::to_vec_named(&present).unwrap() == stored);
 }

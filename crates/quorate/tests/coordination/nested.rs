@@ -6,7 +6,7 @@ use quorate::StateMachine as _;
 use quorate::coordination::{
     Applied, Command, Compare, Done, Keys, LeaseId, Refused, Revision, Store, Txn,
 };
-use quorate::values::{decode_value, encode_value};
+use quorate::internal::{decode_value, encode_value};
 
 #[test]
 fn a_condition_on_a_range_must_hold_for_each_of_its_keys() {

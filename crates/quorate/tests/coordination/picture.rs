@@ -1,6 +1,7 @@
 //! Draws the picture that the README names from a run.
 //!
-//! `UPDATE_GOLDENFILES=1 cargo test -p quorate --all-features coordination::picture` writes the file.
+//! `UPDATE_GOLDENFILES=1 cargo test -p quorate --all-features coordination::picture` writes the
+//! file.
 
 use quorate_sim::Recording;
 use quorate_sim::recording::{Event, Kind};

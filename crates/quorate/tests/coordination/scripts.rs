@@ -1,4 +1,5 @@
-//! Runs the scripts in `tests/scripts`. The folder of a script selects its verbs.
+//! The verbs of the scripts in `tests/scripts/coordination`. The folder of a script selects its
+//! verbs.
 //!
 //! ```text
 //! store: one store without a network. "a*" names a prefix, and a..c a range
@@ -10,7 +11,8 @@
 //!   wait 5s     prints what has happened meanwhile
 //! ```
 //!
-//! `UPDATE_GOLDENFILES=1 cargo test -p quorate --all-features coordination::scripts` writes the present output.
+//! `UPDATE_GOLDENFILES=1 cargo test -p quorate --all-features scripts::` writes the
+//! present output.
 
 #[path = "verbs/locks.rs"]
 mod locks;
@@ -20,21 +22,17 @@ mod store;
 use std::error::Error;
 use std::time::Duration;
 
-use quorate_sim::check_stories;
-
 pub(crate) use locks::Locks;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-#[test]
-fn scripts_have_the_expected_output() {
-    check_stories(|place, text| -> Outcome<String> {
-        Ok(match place.split('/').next() {
-            Some("store") => goldenscript::generate(&mut store::Story::default(), text)?,
-            Some("locks") => goldenscript::generate(&mut Locks::new(), text)?,
-            _ => return Err("no verbs are known for this folder".into()),
-        })
-    });
+/// Returns the script at `place` with its present output.
+pub(crate) fn tell(place: &str, text: &str) -> Outcome<String> {
+    Ok(match place.split('/').next() {
+        Some("store") => goldenscript::generate(&mut store::Story::default(), text)?,
+        Some("locks") => goldenscript::generate(&mut Locks::new(), text)?,
+        _ => return Err("no verbs are known for this folder".into()),
+    })
 }
 
 /// Reads a time such as `100ms`, `5s`, `30m` or `24h`.

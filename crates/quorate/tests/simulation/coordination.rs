@@ -1,8 +1,8 @@
 //! Three processes take locks, hold leases and watch all keys, with drifting clocks, lost messages,
 //! cuts, crashes, full disks and suspensions.
 //!
-//! `SEED=17 cargo test -p quorate --all-features simulation::coordination:: -- --nocapture` repeats one run and
-//! prints its events.
+//! `SEED=17 cargo test -p quorate --all-features simulation::coordination:: -- --nocapture` repeats
+//! one run and prints its events.
 
 mod work_queue;
 

@@ -23,7 +23,7 @@ pub fn check<T: Transport>(make: impl FnMut() -> [(NodeId, T); 2]) -> Report {
 }
 
 /// Like [`check`], for a transport that limits its frames, such as one on UDP. The large frame has
-/// `max_frame_bytes`, and the others up to 1,000 bytes. A host of `quorate-host` needs 32 KiB.
+/// `max_frame_bytes`, and the others up to 1,000 bytes. A `quorate::Host` needs 32 KiB.
 pub fn check_up_to<T: Transport>(
     max_frame_bytes: usize,
     mut make: impl FnMut() -> [(NodeId, T); 2],

@@ -78,7 +78,7 @@ const STATS_WITHIN: Duration = Duration::from_millis(300);
 
 #[cfg(test)]
 mod tests {
-    use quorate::values::{decode_value, encode_value};
+    use quorate::internal::{decode_value, encode_value};
 
     use super::*;
 

@@ -68,7 +68,7 @@ impl HostConfig {
             config.tls = file.take_tls()?;
         }
         #[cfg(not(feature = "tls"))]
-        file.refuse_tls("this binary was built without the feature `tls` of quorate-host")?;
+        file.refuse_tls("this binary was built without the feature `tls` of quorate")?;
 
         // A misspelled key explains a missing one, so it is reported first.
         file.check_rest()?;

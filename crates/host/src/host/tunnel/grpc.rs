@@ -58,7 +58,7 @@ impl Host {
     ///
     /// ```
     /// async fn serve(
-    ///     host: &quorate_host::Host,
+    ///     host: &quorate::Host,
     ///     terminated: impl Future<Output = ()>,
     /// ) -> Result<(), Box<dyn std::error::Error>> {
     ///     let server = tonic::transport::Server::builder()

@@ -48,7 +48,7 @@ impl Host {
     /// # Examples
     ///
     /// ```
-    /// fn routes(host: &quorate_host::Host) -> Result<axum::Router, quorate_host::StartError> {
+    /// fn routes(host: &quorate::Host) -> Result<axum::Router, quorate::host::StartError> {
     ///     Ok(axum::Router::new().nest_service("/quorate", host.http_service()?))
     /// }
     /// ```

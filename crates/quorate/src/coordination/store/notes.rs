@@ -8,7 +8,8 @@ use super::Store;
 use crate::coordination::Refused;
 
 impl Store {
-    /// Returns the value that [`Command::SetNote`](crate::coordination::Command::SetNote) has given `name`.
+    /// Returns the value that [`Command::SetNote`](crate::coordination::Command::SetNote) has given
+    /// `name`.
     #[must_use]
     pub fn note(&self, name: &str) -> Option<&Bytes> {
         self.notes.get(name)

@@ -6,7 +6,7 @@ use quorate_core::{Instant, Timer};
 
 use super::{DEFAULT_NAME, JobId, QueueStats, QueueStore};
 use crate::Node;
-use crate::gauge::Gauge;
+use crate::engine::gauge::Gauge;
 
 /// Updates the metrics of `node` once a second. Ends with the node.
 pub(super) async fn publish_gauges(node: &Node<QueueStore>, timer: &impl Timer) {

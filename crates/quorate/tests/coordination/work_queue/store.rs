@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate::coordination::{
     JobId, QueueAction, QueueAnswer, QueueCommand, QueueError, QueueStore, Receipt,
 };
-use quorate::{StateMachine as _, values};
+use quorate::{StateMachine as _, internal};
 
 use super::limits;
 
@@ -130,7 +130,7 @@ fn commands_answers_and_states_keep_their_bytes() {
     assert_eq!([stats.ready, stats.delayed, stats.in_flight, stats.dead], [1; 4]);
     let start = bytes.len();
     bytes.extend(values::encode_value(&store).unwrap());
-    let stored = std::fs::read("tests/vectors/queues_1").unwrap();
+    let stored = std::fs::read("tests/vectors/coordination/queues_1").unwrap();
     assert_eq!(bytes, stored);
     assert_eq!(values::decode_value::<QueueStore>(&stored[start..]).unwrap().stats("q"), stats);
 }

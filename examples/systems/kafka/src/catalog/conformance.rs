@@ -1,6 +1,6 @@
 //! The names in the log and in the snapshots of the catalog. They never change.
 
-use quorate::values::{decode_value, encode_value};
+use quorate::internal::{decode_value, encode_value};
 use serde::de::DeserializeOwned;
 
 use super::*;

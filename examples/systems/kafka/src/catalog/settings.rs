@@ -251,7 +251,7 @@ const FIXED: [(&str, &str); 3] = [
 
 #[cfg(test)]
 mod tests {
-    use quorate::values::{decode_value, encode_value};
+    use quorate::internal::{decode_value, encode_value};
 
     use super::Settings;
 

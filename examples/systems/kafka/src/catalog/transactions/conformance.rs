@@ -1,6 +1,6 @@
 //! The stored names of transactions, and of the commands that came with them. They never change.
 
-use quorate::values::{decode_value, encode_value};
+use quorate::internal::{decode_value, encode_value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

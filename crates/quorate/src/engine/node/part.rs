@@ -1,0 +1,187 @@
+//! Starts a node as a part of a host.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use quorate_host::Host;
+use quorate_host::internal::Opening;
+
+use super::{AnyNode, Node, Owner};
+use crate::engine::server::part::{BeforeStop, NodeOperations, open_part};
+use crate::store::Store;
+use crate::{Config, DiskMachine, Machine, OnDisk, StartError, StateMachine};
+
+impl<S: StateMachine> Node<S> {
+    /// Like [`start`](Self::start), as the part `name` of `host`. The host supplies the peers, the
+    /// port, TLS, the directory and the runtime. Clients set [`part`](crate::ClientConfig::part).
+    ///
+    /// The node runs until it or its host is stopped. The host reports it as not live while one
+    /// call of `apply` takes more than 5 s.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Host, Node, StartError, StateMachine};
+    ///
+    /// async fn open_both<S: StateMachine>(host: &Host) -> Result<[Node<S>; 2], StartError> {
+    ///     Ok([Node::on(host, "lunch").await?, Node::on(host, "dinner").await?])
+    /// }
+    /// ```
+    pub async fn on(host: &Host, name: &str) -> Result<Self, StartError> {
+        Self::on_with(host, name, |_| {}).await
+    }
+
+    /// Like [`on`](Self::on), and `tune` changes the default timeouts and limits.
+    ///
+    /// The table `[parts.NAME]` in the settings of the host overrides `tune`. It has the keys
+    /// `client_address`, for a further port, and those from [`cluster`](Config::cluster) on.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError::Config`] if `tune` changes a field that the host decides: `node`, `data`,
+    /// `creates_directory`, `peers`, `founders`, `listen`, `trusts_network` or `tls`.
+    pub async fn on_with(
+        host: &Host,
+        name: &str,
+        tune: impl FnOnce(&mut Config) + Send,
+    ) -> Result<Self, StartError> {
+        let (opening, config) = open_part(host, name, "node", tune).await?;
+        attach(Self::start(config).await?, opening, None).await
+    }
+}
+
+impl<M: DiskMachine> Node<OnDisk<M>> {
+    /// Like [`on`](Node::on), for a state in `store`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`start_on`](Self::start_on).
+    pub async fn on_disk(host: &Host, name: &str, store: impl Store) -> Result<Self, StartError> {
+        Self::on_disk_with(host, name, store, |_| {}).await
+    }
+
+    /// Like [`on_with`](Node::on_with), for a state in `store`.
+    ///
+    /// # Errors
+    ///
+    /// As for `on_with` and [`start_on`](Self::start_on).
+    pub async fn on_disk_with(
+        host: &Host,
+        name: &str,
+        store: impl Store,
+        tune: impl FnOnce(&mut Config) + Send,
+    ) -> Result<Self, StartError> {
+        let (opening, config) = open_part(host, name, "disk-node", tune).await?;
+        attach(Self::start_on(config, store).await?, opening, None).await
+    }
+}
+
+/// Hands `node` to its host. The returned handle keeps the host running, so neither `before_stop`
+/// nor a task of the part may have it.
+#[doc(hidden)]
+pub async fn attach<S: Machine>(
+    node: Node<S>,
+    opening: Opening,
+    before_stop: Option<BeforeStop>,
+) -> Result<Node<S>, StartError> {
+    attach_any(node.owner, opening, before_stop).await.map(Node::around)
+}
+
+/// The box keeps the code of the operations in this crate.
+fn attach_any(
+    owner: Owner,
+    opening: Opening,
+    before_stop: Option<BeforeStop>,
+) -> BoxFuture<'static, Result<Owner, StartError>> {
+    let operations = operations_of(&owner, before_stop);
+    Box::pin(async move {
+        let host = opening.attach(operations).await.map_err(StartError::Host)?;
+        Ok(Owner { _host: Some(host), ..owner })
+    })
+}
+
+fn operations_of(owner: &Owner, before_stop: Option<BeforeStop>) -> NodeOperations<AnyNode> {
+    NodeOperations {
+        backend: Arc::clone(&owner.node),
+        ending: owner.node.ending(),
+        before_stop,
+        awaits_copies: owner.node.config.is_restore_unconfirmed().into(),
+        _alive: Arc::clone(&owner.alive),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_host::internal::{MemberChange, Operations as _};
+    use quorate_sim::{Disk, Knobs, Network, VirtualTime};
+
+    use super::*;
+    use crate::{HostConfig, NodeId, StopError};
+
+    #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
+    struct Counter(u64);
+
+    impl StateMachine for Counter {
+        type Command = ();
+        type Answer = u64;
+
+        fn apply(&mut self, (): ()) -> u64 {
+            self.0 += 1;
+            self.0
+        }
+    }
+
+    fn start_three(time: &VirtualTime) -> [(Host, Node<Counter>); 3] {
+        let network = Network::new(time, 3, 1, &Knobs::calm());
+        let peers = [1, 2, 3].map(|id| (NodeId(id), format!("10.0.0.{id}:7100")));
+        peers.clone().map(|(id, _)| {
+            let mut config = HostConfig::new(id, "data", peers.clone());
+            config.bootstrap = true;
+            let builder = Host::builder(config).runtime(network.runtime(id));
+            let host = time.run(builder.disks(|_| Ok(Disk::new())).start()).unwrap();
+            let node = time.run(Node::on(&host, "counter")).unwrap();
+            (host, node)
+        })
+    }
+
+    #[test]
+    fn each_change_of_members_can_be_repeated() {
+        let time = VirtualTime::new();
+        let [(host, first), (_, second), _third] = start_three(&time);
+        let operations = operations_of(&first.owner, None);
+        time.run(first.write(())).unwrap();
+        time.run(first.runtime().sleep(std::time::Duration::from_secs(1)));
+
+        for change in [
+            MemberChange::Add { node: NodeId(3), address: "10.0.0.3:7100".to_owned() },
+            MemberChange::Remove { node: NodeId(3), is_forced: false },
+            MemberChange::Remove { node: NodeId(1), is_forced: false },
+        ] {
+            for _ in 0..2 {
+                assert_eq!(time.run(operations.change(change.clone())), Ok(()), "{change:?}");
+            }
+        }
+        assert!(matches!(time.run(first.stopped()), Err(StopError::Removed)));
+        assert!(time.run(host.status()).parts[0].is_live);
+        assert!(time.run(second.status()).unwrap().membership.nodes().eq([NodeId(2)]));
+    }
+
+    #[test]
+    fn a_part_whose_driver_has_panicked_can_be_opened_again() {
+        let time = VirtualTime::new();
+        let [(host, node), _second, _third] = start_three(&time);
+        time.run(async {
+            node.write(()).await.unwrap();
+            node.any().inspect::<()>(|_, _| panic!("a fault of the driver")).await;
+            assert!(matches!(node.stopped().await, Err(StopError::Aborted)));
+            assert!(!host.status().await.parts[0].is_live);
+
+            let again = Node::<Counter>::on(&host, "counter").await.unwrap();
+            assert_eq!(again.write(()).await, Ok(2));
+        });
+    }
+}

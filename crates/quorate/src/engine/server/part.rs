@@ -1,0 +1,301 @@
+//! Runs each kind of node as a part of a host.
+
+use std::error::Error;
+use std::io::Read;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::future::{BoxFuture, FutureExt as _};
+use futures::stream;
+use quorate_host::internal::{
+    Capture, Kind, MemberChange, Members, Opening, Operations, Part, Recovery, Roster,
+};
+use quorate_host::{Host, PartStatus};
+
+use super::service::{Backend, ClientService};
+use super::sockets::AT_HOST;
+use super::{blocking, directory};
+use crate::engine::node::Ending;
+use crate::engine::protocol::calls::{Call, Operation};
+use crate::engine::protocol::entry::Member;
+use crate::{
+    BackupError, BackupInfo, ClientError, Config, Reason, ShardCounts, StartError, Status,
+    StopError,
+};
+
+/// A running node, as its host owns it.
+pub(crate) struct NodeOperations<B> {
+    pub(crate) backend: Arc<B>,
+    pub(crate) ending: Ending,
+    pub(crate) before_stop: Option<BeforeStop>,
+    /// Whether this run has begun with a restore, whose data may still have no other copy.
+    pub(crate) awaits_copies: AtomicBool,
+    /// Keeps the driver running.
+    pub(crate) _alive: Arc<oneshot::Sender<()>>,
+}
+
+/// The last requests of a handle, before the host stops its node.
+pub type BeforeStop = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// Makes a cluster of one from a backup, as `crate::restore` does.
+pub type Restore = fn(&Config, &mut dyn Read) -> Result<BackupInfo, BackupError>;
+
+/// Does all that precedes the start of the server of a part, and returns its configuration. The
+/// offline functions accept that configuration too.
+#[doc(hidden)]
+pub async fn open_part(
+    host: &Host,
+    name: &str,
+    kind: &'static str,
+    tune: impl FnOnce(&mut Config),
+) -> Result<(Opening, Config), StartError> {
+    open_part_with(host, name, kind, tune, |config, backup| crate::restore(config, backup)).await
+}
+
+/// Like `open_part`, with another function for a backup that the host has left.
+#[doc(hidden)]
+pub async fn open_part_with(
+    host: &Host,
+    name: &str,
+    kind: &'static str,
+    tune: impl FnOnce(&mut Config),
+    restore: Restore,
+) -> Result<(Opening, Config), StartError> {
+    let kind = Kind { name: kind, members: Members::Managed };
+    let opening = host.open_part(name, kind).await.map_err(StartError::Host)?;
+    let config = Config::of_part(opening.part(), tune)?;
+
+    let part = opening.part().clone();
+    let own_config = config.clone();
+    let repair = move || {
+        finish_restore(&part, &own_config, restore)?;
+        if part.recovery() == Some(Recovery::Survivor) {
+            crate::recover_alone(&own_config)?;
+        }
+        Ok(())
+    };
+    blocking(config.runtime(), repair).await?;
+
+    // A sole initial member needs no connection to bootstrap, so a hold would not stop it. It is
+    // held only if other hosts have run the part, so it has lost its data, and must never bootstrap
+    // again.
+    let is_empty = config.hold_reason().is_some() && !opening.part().is_restore_unconfirmed();
+    if config.founders.len() == 1 && is_empty {
+        let own_config = config.clone();
+        blocking(config.runtime(), move || directory::write_rejoin(&own_config)).await?;
+    }
+    Ok((opening, config))
+}
+
+/// Makes a cluster of one from the backup that a restore of the host has left, if any. Blocks.
+fn finish_restore(part: &Part, config: &Config, restore: Restore) -> Result<(), StartError> {
+    let imported = part
+        .import_state(|backup| restore(config, backup).map(drop).map_err(std::io::Error::other));
+    imported.map_err(|source| StartError::Folder { path: config.data.clone(), source })
+}
+
+/// Tells a part when its hold has ended.
+pub(super) async fn report_release(backend: &impl Backend) {
+    let Some(part) = &backend.config().part else { return };
+    while part.wait_for_release().await.is_err() {
+        part.runtime().sleep(POLL_INTERVAL).await;
+    }
+    backend.handle_release();
+}
+
+impl<B: Backend> NodeOperations<B> {
+    /// Returns a warning until a restored part can do without this node. Its other members count
+    /// as added before they have the data.
+    fn lack_of_copies(&self, status: &Status) -> Option<String> {
+        // With fewer than three members, the part never can.
+        if !self.awaits_copies.load(Ordering::Relaxed) || status.membership.nodes().count() < 3 {
+            return None;
+        }
+
+        let has_copies = match status.shards {
+            Some(counts) => counts.critical == Some(0),
+            None => status.membership.voters.len() >= 3,
+        };
+        if has_copies {
+            self.awaits_copies.store(false, Ordering::Relaxed);
+            return None;
+        }
+        Some("it was restored here, and needs this node until the others have copies".to_owned())
+    }
+
+    async fn change_member(&self, member: Member, is_forced: bool) -> Result<(), ClientError> {
+        let config = self.backend.config();
+        let patience = config.request_timeout;
+        let is_removal = !member.is_added;
+        let is_own_removal = is_removal && member.node == config.node;
+
+        let call =
+            Call { cluster: 0, patience, operation: Operation::Change { member, is_forced } };
+        match self.backend.perform(call, AT_HOST).await {
+            Ok(_) => Ok(()),
+            // An earlier call has removed the node.
+            Err(ClientError::NoMember { .. }) if is_removal => Ok(()),
+            // A removed node may end before it can answer.
+            Err(error) if is_own_removal && !self.backend.is_running().await => {
+                match self.ending.clone().await {
+                    Err(StopError::Removed) => Ok(()),
+                    _ => Err(error),
+                }
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl<B: Backend> Operations for NodeOperations<B> {
+    fn ping(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            // The host learns of an end from `stopped`.
+            if !self.backend.is_running().await {
+                return;
+            }
+            let pulse = &self.backend.progress().pulse;
+            let Some(command) = pulse.running_command() else { return };
+            while pulse.running_command() == Some(command) {
+                self.backend.config().runtime().sleep(POLL_INTERVAL).await;
+            }
+        })
+    }
+
+    fn status(&self, mut part: PartStatus) -> BoxFuture<'_, PartStatus> {
+        Box::pin(async {
+            let health = ClientService(&*self.backend).health().await;
+            if !health.is_ready {
+                part.set_unready(health.reason.unwrap_or_default());
+            }
+            match self.backend.status().await {
+                Ok(status) => {
+                    part.warnings.extend(self.lack_of_copies(&status));
+                    describe(status, &mut part);
+                }
+                Err(error) => part.set_unready(error.to_string()),
+            }
+            part
+        })
+    }
+
+    #[cfg(feature = "metrics")]
+    fn metrics(&self) -> BoxFuture<'_, String> {
+        Box::pin(async {
+            let registry = ClientService(&*self.backend).registry().await;
+            registry
+                .as_ref()
+                .map(crate::engine::node::metrics::prometheus_text_of)
+                .unwrap_or_default()
+        })
+    }
+
+    fn check_change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        let checking = match change {
+            MemberChange::Add { node, .. } => self.backend.check_change(node, true),
+            MemberChange::Remove { node, .. } => self.backend.check_change(node, false),
+        };
+        Box::pin(async {
+            match checking.await {
+                Err(ClientError::Refused { reason }) => Err(reason),
+                // If this node has stopped, another member applies the change.
+                Ok(()) | Err(_) => Ok(()),
+            }
+        })
+    }
+
+    fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        let changing = match change {
+            MemberChange::Add { node, address } => {
+                self.change_member(Member::new(node, true, address), false)
+            }
+            MemberChange::Remove { node, is_forced } => {
+                self.change_member(Member::new(node, false, String::new()), is_forced)
+            }
+        };
+        changing.map(|result| result.map_err(|error| error.to_string())).boxed()
+    }
+
+    fn roster(&self) -> BoxFuture<'_, Option<Roster>> {
+        Box::pin(async {
+            let Status { identity, membership, addresses, .. } =
+                self.backend.status().await.ok()?;
+            let with_address = |node| (node, addresses.get(&node).cloned().unwrap_or_default());
+            Some(Roster {
+                identity: identity.map(|identity| identity.0),
+                members: membership.nodes().map(with_address).collect(),
+            })
+        })
+    }
+
+    fn capture(&self) -> BoxFuture<'_, Result<Capture, String>> {
+        Box::pin(async {
+            let backup = self.backend.begin_backup().await.map_err(|error| error.to_string())?;
+            let pieces = stream::try_unfold(backup, |mut backup| async {
+                let piece = backup.next_piece().await.map_err(|error| error.to_string())?;
+                Ok(piece.map(|piece| (piece, backup)))
+            });
+            Ok(Capture { pieces: Box::pin(pieces), pause: None })
+        })
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if let Some(before_stop) = &self.before_stop {
+                before_stop().await;
+            }
+            self.backend.begin_stop();
+            _ = self.ending.clone().await;
+        })
+    }
+
+    fn stopped(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            match self.ending.clone().await {
+                // A removal is no failure: restarts would only disturb the other parts.
+                Ok(()) | Err(StopError::Removed) => Ok(()),
+                // The message of a panic may quote a command, and the probes need no certificate.
+                Err(StopError::Panicked { index, .. }) => {
+                    Err(format!("applying entry {index} has panicked"))
+                }
+                Err(error) => match error.source() {
+                    Some(cause) => Err(format!("{error}: {cause}")),
+                    None => Err(error.to_string()),
+                },
+            }
+        })
+    }
+}
+
+fn describe(status: Status, part: &mut PartStatus) {
+    let Status { raft, applied, .. } = status;
+    part.summary = match status.shards {
+        Some(ShardCounts { ranges, replicas, leaders, .. }) => {
+            format!("has {replicas} of {ranges} ranges, and leads {leaders}")
+        }
+        None => format!("{} in term {}, applied {applied}", raft.role, raft.term),
+    };
+    // An empty node knows only the members of the bootstrap.
+    if !status.membership.is_empty() {
+        part.members = status.membership.nodes().collect();
+    }
+
+    for problem in status.peer_problems {
+        match problem.reason {
+            Reason::Silent | Reason::Unreachable { .. } => {
+                part.unreachable.insert(problem.node, problem.reason.to_string());
+            }
+            _ => part.warnings.push(problem.to_string()),
+        }
+    }
+    part.warnings.extend(status.warnings);
+    part.warnings.extend(status.snapshot_error.map(|why| format!("snapshots fail: {why}")));
+    if status.is_disk_full {
+        part.warnings.push("the disk is full".to_owned());
+    }
+}
+
+/// Polling keeps wakeups out of the path of each command.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);

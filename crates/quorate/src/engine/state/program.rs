@@ -1,0 +1,16 @@
+//! The hash that distinguishes the binary of a node from other builds.
+
+use std::any::type_name;
+
+use quorate_host::internal::own_program;
+
+use crate::engine::config::Config;
+
+/// Returns [`Config::program`], or a hash of the executable and of the name of the state. The first
+/// call reads the executable.
+#[doc(hidden)]
+#[must_use]
+pub fn program<S>(config: &Config) -> u64 {
+    let of_state = u64::from(crc32fast::hash(type_name::<S>().as_bytes()));
+    config.program.unwrap_or_else(|| own_program(config.runtime()) ^ of_state)
+}

@@ -1,0 +1,180 @@
+//! Imports point downwards only: between the crates, and between the top modules of `quorate`.
+
+use crate::tree::{Package, Tree};
+
+/// Returns the dependencies and the imports that point upwards or sideways.
+pub(super) fn check(tree: &Tree) -> Vec<String> {
+    let mut findings = Vec::new();
+    for package in tree.packages().filter(Package::is_published) {
+        check_crate(package, &mut findings);
+    }
+    for (path, text) in tree.below(SOURCES).filter(|(path, _)| path.ends_with(".rs")) {
+        check_module(path, text, &mut findings);
+    }
+    findings
+}
+
+/// Optional dependencies count too, so no feature can lift a crate above its floor.
+fn check_crate(package: Package<'_>, findings: &mut Vec<String>) {
+    let path = package.path;
+    let from = short_name(package.name());
+    let Some(floor) = floor_of(CRATES, from) else {
+        findings.push(format!("{path}:1: give {from} a floor in {HERE}"));
+        return;
+    };
+
+    let is_ours = |name: &&str| ["quorate", "xtask"].contains(name) || name.starts_with("quorate-");
+    for to in package.dependencies().filter(is_ours).map(short_name) {
+        let is_below = floor_of(CRATES, to).is_some_and(|other| other < floor);
+        let is_listed = BESIDE.iter().any(|(name, allowed)| *name == from && allowed.contains(&to));
+        if !is_below && !is_listed {
+            findings.push(format!("{path}:1: {from} must not depend on {to}, which is not below"));
+        }
+    }
+}
+
+fn check_module(path: &str, text: &str, findings: &mut Vec<String>) {
+    let inside = &path[SOURCES.len() + 1..];
+    let from = inside.split(['/', '.']).next().unwrap_or_default();
+    let (floor, root) = match floor_of(MODULES, from) {
+        // The root re-exports only names of the lowest modules. So `crate::Name` is never upwards.
+        _ if from == "lib" => (MODULES.len() - 1, "pub use "),
+        Some(floor) => (floor, "crate::"),
+        None => {
+            findings.push(format!("{path}:1: give the module {from} a floor in {HERE}"));
+            return;
+        }
+    };
+
+    let code: Vec<_> = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+    let mut code = code.join("\n");
+    if !inside.contains('/') {
+        code = code.replace("\nuse super::", "\nuse crate::");
+    }
+    for to in code.split(root).skip(1).flat_map(first_segments) {
+        if to != from && floor_of(MODULES, to).is_some_and(|other| other >= floor) {
+            findings.push(format!("{path}:1: {from} must not import {to}, which is not below"));
+        }
+    }
+}
+
+/// Returns the first name of the path at the start of `code`, or of each path in its braces.
+fn first_segments(code: &str) -> Vec<&str> {
+    let Some(list) = code.strip_prefix('{') else { return vec![first_name(code)] };
+    let mut names = vec![first_name(list)];
+    let mut depth = 0;
+    for (at, character) in list.char_indices() {
+        match character {
+            '{' => depth += 1,
+            '}' if depth == 0 => break,
+            '}' => depth -= 1,
+            ',' if depth == 0 => names.push(first_name(&list[at + 1..])),
+            _ => {}
+        }
+    }
+    names
+}
+
+fn first_name(code: &str) -> &str {
+    let is_in_name = |character: char| character.is_alphanumeric() || character == '_';
+    code.trim_start().split(|character| !is_in_name(character)).next().unwrap_or_default()
+}
+
+fn floor_of(floors: &[&[&str]], name: &str) -> Option<usize> {
+    floors.iter().position(|names| names.contains(&name))
+}
+
+fn short_name(package: &str) -> &str {
+    package.strip_prefix("quorate-").unwrap_or(package)
+}
+
+/// The floors of the crates, the lowest first. ARCHITECTURE.md has their jobs.
+const CRATES: &[&[&str]] = &[
+    &["codec", "core"],
+    &[
+        "check",
+        "clocks",
+        "consensus",
+        "crdt",
+        "membership",
+        "object-store",
+        "partitioning",
+        "pool",
+        "postgres",
+        "raft-store",
+        "replication",
+        "resilience",
+        "sim",
+        "transactions",
+        "transport",
+        "wal",
+    ],
+    &["host"],
+    &["quorate"],
+    &["cli", "redb", "shards", "testing"],
+];
+
+/// The dependencies within one floor. They are listed, so that each family stays small.
+const BESIDE: &[(&str, &[&str])] = &[
+    ("cli", &["shards"]),
+    ("crdt", &["clocks"]),
+    ("object-store", &["clocks", "transport"]),
+    ("pool", &["membership", "partitioning", "resilience", "transport"]),
+    ("postgres", &["object-store", "resilience", "transactions"]),
+    ("raft-store", &["consensus", "wal"]),
+    ("replication", &["clocks", "wal"]),
+    ("sim", &["check"]),
+    ("transactions", &["clocks", "transport"]),
+    ("transport", &["wal"]),
+];
+
+/// The floors of the top modules of `quorate`, the lowest first.
+const MODULES: &[&[&str]] = &[
+    &["engine"],
+    &["admin", "client", "host", "internal", "simulated", "state"],
+    &["consensus", "coordination", "crdt", "membership", "replication", "transactions"],
+];
+
+const SOURCES: &str = "crates/quorate/src";
+
+const HERE: &str = "xtask/src/tidy/floors.rs";
+
+#[cfg(test)]
+mod tests {
+    use super::super::expect;
+    use super::*;
+
+    #[test]
+    fn a_crate_depends_only_on_lower_floors_and_its_listed_neighbors() {
+        let finds = |name: &str, rest: &str, rules: &[&str]| {
+            let manifest = format!("[package]\nname = \"{name}\"\n{rest}\n");
+            expect(check, &[("a/Cargo.toml", &manifest)], rules);
+        };
+        let optional_host = "[dependencies]\nquorate-host = { optional = true }";
+        finds("quorate", optional_host, &[]);
+        finds("quorate-crdt", optional_host, &["crdt must not depend on host"]);
+        finds("quorate-wal", "[dependencies]\nquorate.workspace = true", &["depend on quorate"]);
+        finds("quorate-wal", "[dev-dependencies]\nquorate.workspace = true", &[]);
+
+        let clocks_on_unix = "[target.'cfg(unix)'.dependencies]\nquorate-clocks = \"1\"";
+        finds("quorate-crdt", clocks_on_unix, &[]);
+        finds("quorate-wal", clocks_on_unix, &["wal must not depend on clocks"]);
+
+        finds("quorate-new", "", &["give new a floor"]);
+        finds("quorate-new", "publish = false", &[]);
+    }
+
+    #[test]
+    fn a_module_imports_only_lower_floors() {
+        let finds = |file: &str, code: &str, rules: &[&str]| {
+            expect(check, &[(&format!("{SOURCES}/{file}"), code)], rules);
+        };
+        finds("crdt/value.rs", "use crate::{Host, crdt::Value, engine::state::Task};", &[]);
+        finds("engine/node.rs", "/// See [`crate::crdt`].\nuse super::client::Client;", &[]);
+        finds("engine/node.rs", "fn f() { crate::crdt::g() }", &["engine must not import crdt"]);
+        finds("engine/node.rs", "use crate::{a::{crdt, c},\n host::D};", &["not import host"]);
+        finds("crdt.rs", "//! C.\nuse super::membership::Cluster;", &["not import membership"]);
+        finds("lib.rs", "pub use {admin::A, crdt::B};", &["lib must not import crdt"]);
+        finds("new.rs", "", &["give the module new a floor"]);
+    }
+}
