@@ -1,4 +1,4 @@
-//! Runs what `cargo test --workspace` leaves out: the examples, and the campaigns.
+//! Runs what `cargo test --workspace` leaves out: the examples with their tests, and the campaigns.
 //!
 //! A campaign is a test with `#[ignore = "campaign"]`, or all seeds of a simulation that calls
 //! `campaign::seeds`. The test programs are those of `cargo test --workspace`, so they are not
@@ -14,7 +14,7 @@ use std::time::Instant;
 use clap::Args;
 
 use crate::programs::{self, Program};
-use crate::tree::Tree;
+use crate::tree::{Package, Tree};
 use crate::{shell, sim};
 
 pub(crate) use campaigns::findings;
@@ -50,6 +50,9 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
             continue;
         }
 
+        if is_test_of_example(program, &tree, &dir) {
+            examples.push(named(program.command()));
+        }
         if !choice.examples {
             tests.extend(campaigns_of(program, &tree, &dir).into_iter().map(named));
         }
@@ -80,6 +83,15 @@ fn example(program: &Program) -> Option<Command> {
         _ => {}
     }
     Some(command)
+}
+
+/// Returns whether `cargo test` leaves the program out, because it needs the feature `examples`.
+fn is_test_of_example(program: &Program, tree: &Tree, dir: &str) -> bool {
+    let is_gated = |package: Package<'_>| {
+        let needs_feature = |line| line == "required-features = [\"examples\"]";
+        package.dir == dir && package.section("[test]").any(needs_feature)
+    };
+    !program.has_unit_tests() && tree.packages().any(is_gated)
 }
 
 /// Returns the commands for the campaigns in a test program of the package in `dir`.
