@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, Wire as _, take_bytes};
+use quorate_core::{DecodeError, Wire, take_bytes, varint};
 
 use crate::Membership;
 
@@ -236,6 +236,42 @@ quorate_core::id_from_str!(Term, "");
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)
+    }
+}
+
+/// A varint.
+impl Wire for Index {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.0, out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        varint::take("number", input).map(Self)
+    }
+}
+
+/// A varint.
+impl Wire for Term {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.0, out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        varint::take("number", input).map(Self)
+    }
+}
+
+/// ```text
+/// varints: index | term
+/// ```
+impl Wire for LogId {
+    fn encode(&self, out: &mut BytesMut) {
+        self.index.encode(out);
+        self.term.encode(out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { index: Wire::decode(input)?, term: Wire::decode(input)? })
     }
 }
 

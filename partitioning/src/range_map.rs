@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Bound, RangeInclusive};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use quorate_core::{DecodeError, Wire, varint};
 use thiserror::Error;
 
 use crate::PreferenceList;
@@ -381,6 +382,33 @@ impl fmt::Display for Descriptor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let RangeEpoch { version, replicas } = self.epoch;
         write!(f, "r{}{}@{version}.{replicas}:{}", self.id.0, self.range, self.nodes)
+    }
+}
+
+/// ```text
+/// start: Bytes | end: Option<Bytes>
+/// ```
+impl Wire for KeyRange {
+    fn encode(&self, out: &mut BytesMut) {
+        self.start.encode(out);
+        self.end.encode(out);
+    }
+
+    /// Bounds live long, so they must not keep a whole frame in memory.
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let copy = |key: Bytes| Bytes::copy_from_slice(&key);
+        Ok(Self { start: copy(Bytes::decode(input)?), end: Option::decode(input)?.map(copy) })
+    }
+}
+
+/// A varint.
+impl Wire for RangeId {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.0, out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        varint::take("number", input).map(Self)
     }
 }
 

@@ -9,9 +9,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::{DecodeError, WriteId};
-
-use crate::wire::Field;
+use quorate_core::{DecodeError, Wire, WriteId, varint};
 
 /// The writes of a core, with the actions `A` that wait for them.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -134,15 +132,15 @@ impl<A> Journal<A> {
     }
 }
 
-impl Field for Position {
-    fn put(&self, out: &mut BytesMut) {
-        self.sequence.put(out);
-        (self.sequence - self.first_needed).put(out);
+impl Wire for Position {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.sequence, out);
+        varint::put(self.sequence - self.first_needed, out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let sequence = u64::take(input)?;
-        let distance = u64::take(input)?;
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let sequence = varint::take("sequence", input)?;
+        let distance = varint::take("distance", input)?;
         if distance >= sequence {
             return Err(DecodeError::OutOfRange { field: "first_needed", found: distance });
         }

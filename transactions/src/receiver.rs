@@ -2,7 +2,7 @@
 //! shows a server that does so.
 //!
 //! Source: Joshi, "Patterns of Distributed Systems" (2023), Idempotent Receiver; the IETF draft
-//! "The Idempotency-Key HTTP Header Field" for the four answers.
+//! "The Idempotency-Key HTTP Header Wire" for the four answers.
 //!
 //! ```text
 //!       begin: Execute              finish               retention ends

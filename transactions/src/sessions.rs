@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, Wire};
+use quorate_core::{DecodeError, Wire, list, varint};
 
-use crate::wire::{Field, take_version};
+use crate::wire::{UNLIMITED, take_copy, take_version};
 
 /// The last five batches of requests of each client, with their answers.
 ///
@@ -188,17 +188,19 @@ impl Sessions {
 impl Wire for Sessions {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(1);
-        self.max_clients.put(out);
-        self.sessions.len().put(out);
+        varint::put(self.max_clients as u64, out);
+        varint::put(self.sessions.len() as u64, out);
         for client in self.by_use.values() {
-            self.sessions[client].put(out);
+            self.sessions[client].encode(out);
         }
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, 1)?;
-        let mut all = Self::new(usize::take(input)?);
-        for (count, session) in Vec::<Session>::take(input)?.into_iter().enumerate() {
+        let mut all = Self::new(varint::take_as::<usize>("number", input)?);
+        for (count, session) in
+            list::take(UNLIMITED, input, Session::decode)?.into_iter().enumerate()
+        {
             // The bounds keep the arithmetic of `offer` from overflowing.
             let is_valid = (1..=BATCHES_MAX).contains(&session.batches.len())
                 && session.batches.iter().all(|it| it.first.max(it.last) < NUMBERS)
@@ -220,34 +222,34 @@ impl Default for Sessions {
     }
 }
 
-impl Field for Session {
-    fn put(&self, out: &mut BytesMut) {
-        self.client.put(out);
-        self.last_use.put(out);
-        self.epoch.put(out);
-        self.batches.put(out);
+impl Wire for Session {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.client, out);
+        varint::put(self.last_use, out);
+        varint::put(u64::from(self.epoch), out);
+        list::put(&self.batches, out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let client = u64::take(input)?;
-        let last_use = u64::take(input)?;
-        let epoch = u16::take(input)?;
-        let batches = Vec::take(input)?;
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let client = varint::take("client", input)?;
+        let last_use = varint::take("last_use", input)?;
+        let epoch = varint::take_as::<u16>("epoch", input)?;
+        let batches = list::take(UNLIMITED, input, Wire::decode)?;
         Ok(Self { client, last_use, epoch, batches })
     }
 }
 
-impl Field for Batch {
-    fn put(&self, out: &mut BytesMut) {
-        self.first.put(out);
-        self.last.put(out);
-        self.answer.put(out);
+impl Wire for Batch {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.first), out);
+        varint::put(u64::from(self.last), out);
+        self.answer.encode(out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let first = u32::take(input)?;
-        let last = u32::take(input)?;
-        let answer = <Bytes as Field>::take(input)?;
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let first = varint::take_as::<u32>("first", input)?;
+        let last = varint::take_as::<u32>("last", input)?;
+        let answer = take_copy(input)?;
         Ok(Self { first, last, answer })
     }
 }

@@ -26,7 +26,7 @@ use std::fmt;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{
     Deadlines, DecodeError, FetchId, Instant, NodeId, Output, OutputOf, Outputs, Protocol, Wire,
-    WriteId,
+    WriteId, list,
 };
 
 use crate::Decision::{self, Abort, Commit};
@@ -34,7 +34,7 @@ use crate::two_phase::Role::{Coordinator, Participant};
 use crate::two_phase::{
     CommandError, CommitError, Config, Delivery, Handled, Key, Status, first_generation,
 };
-use crate::wire::{Field, Quoted, take_version};
+use crate::wire::{Quoted, UNLIMITED, take_copy, take_version};
 use crate::{TransactionId, Vote};
 
 /// The coordinator and the participant of one node.
@@ -357,16 +357,16 @@ impl Protocol for ThreePhaseCommit {
 impl Wire for Message {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(1);
-        self.id.put(out);
+        self.id.put_bare(out);
         match &self.body {
             Body::CanCommit(nodes, work) => {
                 out.put_u8(1);
-                nodes.put(out);
-                work.put(out);
+                list::put(nodes, out);
+                work.encode(out);
             }
             Body::Vote(decision) => {
                 out.put_u8(2);
-                decision.put(out);
+                decision.encode(out);
             }
             Body::PreCommit => out.put_u8(3),
             Body::Acknowledge => out.put_u8(4),
@@ -377,10 +377,10 @@ impl Wire for Message {
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, 1)?;
-        let id = Field::take(input)?;
+        let id = TransactionId::take_bare(input)?;
         let body = match input.try_get_u8()? {
-            1 => Body::CanCommit(Field::take(input)?, Field::take(input)?),
-            2 => Body::Vote(Field::take(input)?),
+            1 => Body::CanCommit(list::take(UNLIMITED, input, Wire::decode)?, take_copy(input)?),
+            2 => Body::Vote(Wire::decode(input)?),
             3 => Body::PreCommit,
             4 => Body::Acknowledge,
             5 => Body::DoCommit,

@@ -4,9 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, NodeId, Wire};
+use quorate_core::{DecodeError, NodeId, Wire, varint};
 
-use crate::wire::{Field, take_version};
+use crate::wire::take_version;
 
 /// Identifies a transaction in a cluster.
 ///
@@ -54,17 +54,18 @@ pub enum Decision {
     Commit,
 }
 
-impl Field for TransactionId {
-    fn put(&self, out: &mut BytesMut) {
-        self.coordinator.put(out);
-        self.start.put(out);
-        self.number.put(out);
+impl TransactionId {
+    /// Appends the value without a version, as a field of a larger format.
+    pub(crate) fn put_bare(&self, out: &mut BytesMut) {
+        self.coordinator.encode(out);
+        varint::put(self.start, out);
+        varint::put(self.number, out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let coordinator = NodeId::take(input)?;
-        let start = u64::take(input)?;
-        let number = u64::take(input)?;
+    pub(crate) fn take_bare(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let coordinator = NodeId::decode(input)?;
+        let start = varint::take("start", input)?;
+        let number = varint::take("number", input)?;
         Ok(Self { coordinator, start, number })
     }
 }
@@ -72,24 +73,24 @@ impl Field for TransactionId {
 impl Wire for TransactionId {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(1);
-        self.put(out);
+        self.put_bare(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, 1)?;
-        Field::take(input)
+        Self::take_bare(input)
     }
 }
 
-impl Field for Decision {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for Decision {
+    fn encode(&self, out: &mut BytesMut) {
         out.put_u8(match self {
             Self::Abort => 0,
             Self::Commit => 1,
         });
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         match input.try_get_u8()? {
             0 => Ok(Self::Abort),
             1 => Ok(Self::Commit),

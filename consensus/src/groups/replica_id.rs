@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use quorate_core::NodeId;
+use bytes::{Bytes, BytesMut};
+use quorate_core::{DecodeError, NodeId, Wire, varint};
 
 /// Identifies one member of one group. An id must never be used for another replica.
 ///
@@ -55,5 +56,22 @@ impl std::str::FromStr for ReplicaId {
 impl fmt::Display for ReplicaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "n{}/{}", self.node, self.number)
+    }
+}
+
+/// ```text
+/// varints: node | number
+/// ```
+impl Wire for ReplicaId {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.node), out);
+        varint::put(u64::from(self.number), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            node: varint::take_as("node", input)?,
+            number: varint::take_as("number", input)?,
+        })
     }
 }

@@ -10,6 +10,7 @@ mod deadlines;
 mod disk;
 mod id;
 mod instant;
+pub mod list;
 mod node_id;
 mod outputs;
 mod protocol;

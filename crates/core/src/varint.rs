@@ -57,6 +57,16 @@ pub fn take_positive(field: &'static str, input: &mut Bytes) -> Result<u64, Deco
     }
 }
 
+/// Reads a number that must fit into the narrower type `T`.
+///
+/// # Errors
+///
+/// The errors of [`take`], and [`DecodeError::OutOfRange`] if the number is too large for `T`.
+pub fn take_as<T: TryFrom<u64>>(field: &'static str, input: &mut Bytes) -> Result<T, DecodeError> {
+    let found = take(field, input)?;
+    T::try_from(found).map_err(|_| DecodeError::OutOfRange { field, found })
+}
+
 /// Reads the number of items that follow, each of which takes at least `bytes` bytes.
 ///
 /// Callers may reserve memory for that many items: a count that `input` is too short for is an

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut, TryGetError};
 use thiserror::Error;
 
-use crate::varint;
+use crate::{Instant, NodeId, varint};
 
 /// A value with a binary format. Each type documents its format, which never changes once it is
 /// released.
@@ -19,8 +19,13 @@ use crate::varint;
 /// u64          8 bytes, little-endian
 /// Bytes        the length as a varint, and the bytes
 /// String       the same, of UTF-8
+/// Option       u8 0, or u8 1 and the value
+/// NodeId       a varint
+/// Instant      the nanoseconds as a varint
 /// Infallible   has no values, so decoding always fails
 /// ```
+///
+/// The modules [`varint`] and [`list`](crate::list) have short numbers and lists.
 ///
 /// # Examples
 ///
@@ -70,6 +75,24 @@ pub trait Wire: Sized {
     /// [`DecodeError`] if the bytes are not a valid value. A part of `input` may then be consumed:
     /// drop the whole frame, and count it.
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError>;
+
+    /// Returns the encoded value.
+    #[must_use]
+    fn to_bytes(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        self.encode(&mut out);
+        out.freeze()
+    }
+
+    /// Reads a value that fills all of `bytes`.
+    ///
+    /// # Errors
+    ///
+    /// [`DecodeError`] if the bytes are not a valid value, or continue after it.
+    fn from_bytes(mut bytes: Bytes) -> Result<Self, DecodeError> {
+        let value = Self::decode(&mut bytes)?;
+        if bytes.is_empty() { Ok(value) } else { Err(DecodeError::Mismatch { field: "length" }) }
+    }
 }
 
 /// Why bytes could not be decoded. The sender, the network or the disk is at fault, so never panic
@@ -197,6 +220,39 @@ impl<A: Wire, B: Wire> Wire for (A, B) {
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok((A::decode(input)?, B::decode(input)?))
+    }
+}
+
+impl<T: Wire> Wire for Option<T> {
+    fn encode(&self, out: &mut BytesMut) {
+        self.is_some().encode(out);
+        if let Some(value) = self {
+            value.encode(out);
+        }
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        bool::decode(input)?.then(|| T::decode(input)).transpose()
+    }
+}
+
+impl Wire for NodeId {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.0, out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        varint::take("node", input).map(Self)
+    }
+}
+
+impl Wire for Instant {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.as_nanos(), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        varint::take("time", input).map(Self::from_nanos)
     }
 }
 

@@ -2,9 +2,9 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate::ClientError;
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, varint};
 
-use crate::form::Form;
+use crate::form::List;
 use crate::node::Node;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -26,7 +26,7 @@ impl Node {
                 self.begin_recovery(code).await.map(|()| Bytes::new())
             }
             AdminRequest::Skip { range, index, is_forced } => {
-                Ok(self.skip(range, quorate::Index(index), is_forced).await?.to_bytes())
+                Ok(List(self.skip(range, quorate::Index(index), is_forced).await?).to_bytes())
             }
         }
     }
@@ -37,32 +37,32 @@ impl Node {
 /// 30 PlanRecovery
 /// 31 Recover   code: u64
 /// ```
-impl Form for AdminRequest {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for AdminRequest {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::PlanRecovery => out.put_u8(30),
             Self::Recover { code } => {
                 out.put_u8(31);
-                code.write(out);
+                varint::put(*code, out);
             }
             Self::Skip { range, index, is_forced } => {
                 out.put_u8(1);
-                range.write(out);
-                index.write(out);
-                is_forced.write(out);
+                varint::put(*range, out);
+                varint::put(*index, out);
+                is_forced.encode(out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Skip {
-                range: Form::read(input)?,
-                index: Form::read(input)?,
-                is_forced: Form::read(input)?,
+                range: varint::take("range", input)?,
+                index: varint::take("index", input)?,
+                is_forced: Wire::decode(input)?,
             },
             30 => Self::PlanRecovery,
-            31 => Self::Recover { code: Form::read(input)? },
+            31 => Self::Recover { code: varint::take("code", input)? },
             found => return Err(DecodeError::UnknownKind { field: "AdminRequest", found }),
         })
     }

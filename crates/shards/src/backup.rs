@@ -88,10 +88,11 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {
+    use quorate_core::Wire;
+
     use super::*;
     use crate::Layout;
     use crate::command::SpanCommand;
-    use crate::form::Form;
 
     #[test]
     fn records_and_requests_keep_their_format() {
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn check<T: Form + PartialEq + std::fmt::Debug>(value: &T, stored: &[u8]) {
+    fn check<T: Wire + PartialEq + std::fmt::Debug>(value: &T, stored: &[u8]) {
         assert_eq!(value.to_bytes(), stored);
         assert_eq!(T::from_bytes(Bytes::copy_from_slice(stored)).as_ref(), Ok(value));
     }

@@ -10,9 +10,10 @@ use quorate::internal::{
     write_bytes,
 };
 use quorate::{ClientConfig, ClientError, ConfigError, Index, Machine, NodeId, Query};
+use quorate_core::Wire;
 
 use crate::admin::AdminRequest;
-use crate::form::Form;
+use crate::form::List;
 use crate::layout::{KEY_BYTES_MAX, check_size};
 use crate::page::{read_answer, read_page};
 use crate::recovery::{RecoveryPlan, wait_for_end};
@@ -54,14 +55,14 @@ impl<S: Machine> Client<S> {
         let key = owned(key.as_ref())?;
         let send = |command: Bytes| {
             let mut out = BytesMut::from(COMMAND_PREFIX);
-            (key.clone(), command).write(&mut out);
+            (key.clone(), command).encode(&mut out);
             write_bytes(&self.inner, out.freeze())
         };
         let result = settle_echoes::<S::Command, _, _>(encode_request(&command)?, send).await?;
         decode_answer(&decode_result(result)?)
     }
 
-    /// Like [`Shards::read`](crate::Shards::read).
+    /// Like [`Shards::read`](crate::Shards::decode).
     pub async fn read<Q: Query<S>>(
         &self,
         key: impl AsRef<[u8]>,
@@ -116,7 +117,9 @@ impl<S> Client<S> {
     /// Like [`Shards::skip`](crate::Shards::skip). Needs the right `Admin`.
     pub async fn skip(&self, range: RangeId, index: Index) -> Result<Vec<NodeId>, ClientError> {
         let request = AdminRequest::Skip { range: range.0, index: index.0, is_forced: false };
-        read_answer(read_bytes(&self.inner, ADMIN_QUERY, request.to_bytes()).await?)
+        let List(nodes) =
+            read_answer(read_bytes(&self.inner, ADMIN_QUERY, request.to_bytes()).await?)?;
+        Ok(nodes)
     }
 
     /// Like [`Shards::force_skip`](crate::Shards::force_skip). Needs the right `Admin`.
@@ -126,7 +129,9 @@ impl<S> Client<S> {
         index: Index,
     ) -> Result<Vec<NodeId>, ClientError> {
         let request = AdminRequest::Skip { range: range.0, index: index.0, is_forced: true };
-        read_answer(read_bytes(&self.inner, ADMIN_QUERY, request.to_bytes()).await?)
+        let List(nodes) =
+            read_answer(read_bytes(&self.inner, ADMIN_QUERY, request.to_bytes()).await?)?;
+        Ok(nodes)
     }
 
     /// Like [`Shards::backup`](crate::Shards::backup). Needs the right `Admin`.
@@ -162,7 +167,7 @@ impl<S> Client<S> {
     }
 
     /// Reads all pages of a list with one item for each range.
-    async fn list<T: Form>(
+    async fn list<T: Wire>(
         &self,
         extent: Extent,
         range_of: fn(&T) -> &RangeInfo,
@@ -171,7 +176,7 @@ impl<S> Client<S> {
         let mut next = Some(Bytes::new());
         while let Some(start) = next {
             let read = Read::without_query(extent.clone());
-            let page: Vec<T> = read_answer(self.ask(&start, read).await?)?;
+            let List::<T>(page) = read_answer(self.ask(&start, read).await?)?;
 
             let end = page.last().and_then(|item| range_of(item).keys.end.clone());
             next = end.filter(|end| *end > start);

@@ -17,215 +17,55 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use quorate::internal::{CopyMessage, Table, Ticket, TrialResult};
-use quorate_consensus::groups::{self, ReplicaId};
-use quorate_consensus::{Index, LogId, Term};
-use quorate_core::{DecodeError, Wire, varint};
-use quorate_partitioning::KeyRange;
+use bytes::{Bytes, BytesMut};
+use quorate_core::{DecodeError, Wire, list, varint};
 
-pub(crate) trait Form: Sized {
-    fn write(&self, out: &mut BytesMut);
+/// A number that is written as a varint, for use within a pair, a list or an option.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Varint<T>(pub(crate) T);
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError>;
+/// A list of at most [`ITEMS_MAX`] items, for use within a pair or as a whole answer.
+#[derive(Debug, PartialEq)]
+pub(crate) struct List<T>(pub(crate) Vec<T>);
 
-    fn to_bytes(&self) -> Bytes {
-        let mut out = BytesMut::new();
-        self.write(&mut out);
-        out.freeze()
+impl<T: Copy + Into<u64> + TryFrom<u64>> Wire for Varint<T> {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.0.into(), out);
     }
 
-    fn from_bytes(mut bytes: Bytes) -> Result<Self, DecodeError> {
-        let value = Self::read(&mut bytes)?;
-        if bytes.is_empty() { Ok(value) } else { Err(DecodeError::Mismatch { field: "length" }) }
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        varint::take_as("number", input).map(Self)
     }
 }
 
-/// The types of other crates keep their `Wire` format.
-pub(crate) trait Foreign: Wire {}
-
-impl Foreign for Bytes {}
-impl Foreign for String {}
-impl Foreign for CopyMessage {}
-impl Foreign for Table {}
-impl Foreign for TrialResult {}
-impl Foreign for groups::Message {}
-
-impl<T: Foreign> Form for T {
-    fn write(&self, out: &mut BytesMut) {
-        self.encode(out);
+impl<T: Wire> Wire for List<T> {
+    fn encode(&self, out: &mut BytesMut) {
+        list::put(&self.0, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Self::decode(input)
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        take_list(input).map(Self)
     }
 }
 
-impl Form for Index {
-    fn write(&self, out: &mut BytesMut) {
-        self.0.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        u64::read(input).map(Self)
-    }
+pub(crate) fn take_list<T: Wire>(input: &mut Bytes) -> Result<Vec<T>, DecodeError> {
+    list::take(ITEMS_MAX, input, T::decode)
 }
 
-impl Form for Term {
-    fn write(&self, out: &mut BytesMut) {
-        self.0.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        u64::read(input).map(Self)
-    }
+fn put_varints(numbers: &[u32], out: &mut BytesMut) {
+    list::put_varints(numbers.iter().copied().map(u64::from), out);
 }
 
-/// ```text
-/// index: u64 | term: u64
-/// ```
-impl Form for LogId {
-    fn write(&self, out: &mut BytesMut) {
-        self.index.write(out);
-        self.term.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { index: Form::read(input)?, term: Form::read(input)? })
-    }
+fn take_varints(input: &mut Bytes) -> Result<Vec<u32>, DecodeError> {
+    list::take(ITEMS_MAX, input, |input| varint::take_as("number", input))
 }
 
-/// ```text
-/// node: u32 | number: u32
-/// ```
-impl Form for ReplicaId {
-    fn write(&self, out: &mut BytesMut) {
-        self.node.write(out);
-        self.number.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { node: Form::read(input)?, number: Form::read(input)? })
-    }
-}
-
-/// ```text
-/// sender: u128 | number: u64 | oldest: u64 | stamp: u64
-/// ```
-impl Form for Ticket {
-    fn write(&self, out: &mut BytesMut) {
-        self.sender.write(out);
-        self.number.write(out);
-        self.oldest.write(out);
-        self.stamp.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self {
-            sender: Form::read(input)?,
-            number: Form::read(input)?,
-            oldest: Form::read(input)?,
-            stamp: Form::read(input)?,
-        })
-    }
-}
-
-impl Form for KeyRange {
-    fn write(&self, out: &mut BytesMut) {
-        self.start.write(out);
-        self.end.write(out);
-    }
-
-    /// Bounds live long, so they must not keep a whole frame in memory.
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let copy = |key: Bytes| Bytes::copy_from_slice(&key);
-        Ok(Self { start: copy(Bytes::read(input)?), end: Option::read(input)?.map(copy) })
-    }
-}
-
-impl Form for u64 {
-    fn write(&self, out: &mut BytesMut) {
-        varint::put(*self, out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        varint::take("number", input)
-    }
-}
-
-impl Form for u32 {
-    fn write(&self, out: &mut BytesMut) {
-        u64::from(*self).write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let found = u64::read(input)?;
-        Self::try_from(found).map_err(|_| DecodeError::OutOfRange { field: "number", found })
-    }
-}
-
-impl Form for u128 {
-    fn write(&self, out: &mut BytesMut) {
-        out.put_u128_le(*self);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(input.try_get_u128_le()?)
-    }
-}
-
-impl Form for bool {
-    fn write(&self, out: &mut BytesMut) {
-        out.put_u8((*self).into());
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        match input.try_get_u8()? {
-            found @ 2.. => Err(DecodeError::UnknownKind { field: "flag", found }),
-            flag => Ok(flag == 1),
-        }
-    }
-}
-
-impl<T: Form> Form for Option<T> {
-    fn write(&self, out: &mut BytesMut) {
-        self.is_some().write(out);
-        if let Some(value) = self {
-            value.write(out);
-        }
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        bool::read(input)?.then(|| T::read(input)).transpose()
-    }
-}
-
-impl<T: Form> Form for Vec<T> {
-    fn write(&self, out: &mut BytesMut) {
-        (self.len() as u64).write(out);
-        for item in self {
-            item.write(out);
-        }
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        match u64::read(input)? {
-            count @ ..=ITEMS_MAX => (0..count).map(|_| T::read(input)).collect(),
-            found => Err(DecodeError::OutOfRange { field: "count", found }),
-        }
-    }
-}
-
-impl<A: Form, B: Form> Form for (A, B) {
-    fn write(&self, out: &mut BytesMut) {
-        self.0.write(out);
-        self.1.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok((A::read(input)?, B::read(input)?))
-    }
+pub(crate) fn take_optional_varint<T: TryFrom<u64>>(
+    field: &'static str,
+    input: &mut Bytes,
+) -> Result<Option<T>, DecodeError> {
+    bool::decode(input)?.then(|| varint::take_as(field, input)).transpose()
 }
 
 /// The longest list is that of the first ranges.
-pub(crate) const ITEMS_MAX: u64 = 1 << 16;
+pub(crate) const ITEMS_MAX: usize = 1 << 16;

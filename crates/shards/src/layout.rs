@@ -4,10 +4,10 @@ use std::fmt;
 
 use bytes::{Bytes, BytesMut};
 use quorate::{ClientError, ConfigError};
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, varint};
 use quorate_partitioning::{KeyHash as _, KeyRange, Xxh3};
 
-use crate::form::Form;
+use crate::form::{Varint, take_optional_varint};
 
 /// How keys are divided into ranges. All nodes need the same layout, and it never changes.
 ///
@@ -117,18 +117,18 @@ impl Layout {
 /// ```text
 /// hashed: Option<u32> | replicas: u32 | has_transactions: bool
 /// ```
-impl Form for Layout {
-    fn write(&self, out: &mut BytesMut) {
-        self.hashed.write(out);
-        self.replicas.write(out);
-        self.has_transactions.write(out);
+impl Wire for Layout {
+    fn encode(&self, out: &mut BytesMut) {
+        self.hashed.map(Varint).encode(out);
+        varint::put(u64::from(self.replicas), out);
+        self.has_transactions.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            hashed: Form::read(input)?,
-            replicas: Form::read(input)?,
-            has_transactions: Form::read(input)?,
+            hashed: take_optional_varint("hashed", input)?,
+            replicas: varint::take_as("replicas", input)?,
+            has_transactions: Wire::decode(input)?,
         })
     }
 }

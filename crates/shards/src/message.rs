@@ -2,14 +2,13 @@
 
 use std::fmt;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use quorate::internal::{CopyMessage, TrialResult};
 use quorate_consensus::groups;
-use quorate_core::{DecodeError, Wire};
+use quorate_core::Wire;
 
 use crate::catalog::{Edit, Operation};
 use crate::descriptor::Descriptor;
-use crate::form::Form;
 use crate::halt::{Position, ReplicaProgress};
 use crate::identity::Identity;
 use crate::layout::Layout;
@@ -160,16 +159,6 @@ impl Note {
             | Self::Vitals { .. } => self.to_bytes().len(),
             _ => 64,
         }
-    }
-}
-
-impl Wire for Message {
-    fn encode(&self, out: &mut BytesMut) {
-        self.write(out);
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Self::read(input)
     }
 }
 

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use quorate::internal::decode_answer;
 use quorate::{ClientError, Machine, Query};
+use quorate_core::Wire;
 
-use crate::form::Form;
+use crate::form::Varint;
 
 /// The answers for some keys of a scan, all from one state of one range.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -22,12 +23,12 @@ pub struct Page<A> {
 pub(crate) fn read_page<S: Machine, Q: Query<S>>(
     bytes: Bytes,
 ) -> Result<(Page<Q::Answer>, u64), ClientError> {
-    let (Page::<Bytes> { items, next }, horizon) = read_answer(bytes)?;
+    let (Page::<Bytes> { items, next }, Varint(horizon)) = read_answer(bytes)?;
     let items = items.into_iter().map(|(key, answer)| Ok((key, decode_answer(&answer)?)));
     Ok((Page { items: items.collect::<Result<_, ClientError>>()?, next }, horizon))
 }
 
-pub(crate) fn read_answer<T: Form>(bytes: Bytes) -> Result<T, ClientError> {
+pub(crate) fn read_answer<T: Wire>(bytes: Bytes) -> Result<T, ClientError> {
     T::from_bytes(bytes)
         .map_err(|error| ClientError::UnreadableAnswer { reason: error.to_string() })
 }

@@ -14,13 +14,12 @@ use quorate::store::Store;
 use quorate::{ClientError, Config, Machine, Query, StartError, Status, StopError};
 use quorate_consensus::groups::{self, Groups, OfReplica};
 use quorate_consensus::raft;
-use quorate_core::{Disk, FetchId, Instant, NodeId, OutputOf, Protocol, SplitMix64, WriteId};
+use quorate_core::{Disk, FetchId, Instant, NodeId, OutputOf, Protocol, SplitMix64, Wire, WriteId};
 use quorate_raft_store::GroupStore;
 
 use crate::backup::{Header, PageRequest, PageResponse, Record};
 use crate::catalog::{Edit, Listing, Row};
 use crate::command::Command;
-use crate::form::Form;
 use crate::recovery::{Choice, Progress, RecoveryPlan};
 use crate::relay::{Action, Setup};
 use crate::request::{Extent, Read, Request};
@@ -356,8 +355,8 @@ impl<S: Machine> fmt::Debug for Core<S> {
 
 /// Reads `bytes` as each stored or sent value, and panics if one does not round-trip.
 pub fn check_forms(bytes: &Bytes) {
-    fn check<T: Form + PartialEq + fmt::Debug>(bytes: &Bytes) {
-        if let Ok(value) = T::read(&mut bytes.clone()) {
+    fn check<T: Wire + PartialEq + fmt::Debug>(bytes: &Bytes) {
+        if let Ok(value) = T::decode(&mut bytes.clone()) {
             assert_eq!(T::from_bytes(value.to_bytes()), Ok(value));
         }
     }

@@ -42,11 +42,11 @@ use bytes::{Bytes, BytesMut};
 use quorate::internal::{Buffered, Export, Table, compare_with_echo, message_of};
 use quorate::{Index, Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, varint};
 
 use self::copies::Import;
 use crate::catalog::Catalog;
-use crate::form::Form;
+use crate::form::Varint;
 use crate::halt::RunningWrite;
 use crate::identity::Identity;
 use crate::relay::Setup;
@@ -212,7 +212,7 @@ impl<S: Machine> State<S> {
 
     fn load(&mut self) -> Result<(), StopError> {
         let Some(mut identity) = self.store.data.get(keys::IDENTITY) else { return Ok(()) };
-        let version = u32::read(&mut identity).map_err(corrupt)?;
+        let version: u32 = varint::take_as("version", &mut identity).map_err(corrupt)?;
         if !(1..=VERSION).contains(&version) {
             let reason = format!("the store has version {version}");
             let error = io::Error::new(io::ErrorKind::Unsupported, reason);
@@ -220,7 +220,7 @@ impl<S: Machine> State<S> {
         }
 
         if let Some(stored) = self.store.data.get(keys::LAST_SPACE) {
-            self.last_space = u32::from_bytes(stored).map_err(corrupt)?;
+            self.last_space = Varint::from_bytes(stored).map_err(corrupt)?.0;
         }
         self.identity = Some(Identity::from_bytes(identity).map_err(corrupt)?);
 

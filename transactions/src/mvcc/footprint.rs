@@ -8,7 +8,7 @@ use quorate_core::{DecodeError, Wire, varint};
 
 use super::key::Key;
 use super::range::{Range, Ranges};
-use crate::wire::{Field, take_version};
+use crate::wire::{take_copy, take_version};
 
 /// The reads and writes of one transaction. [`Prepared::redo`](super::Prepared::redo) has the
 /// layout of its bytes.
@@ -58,16 +58,16 @@ impl Footprint {
 impl Wire for Footprint {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(VERSION);
-        self.writes.len().put(out);
+        varint::put(self.writes.len() as u64, out);
         for (key, value) in &self.writes {
             put_slice(key.as_slice(), out);
             put_optional(value.as_deref(), out);
         }
-        self.reads.len().put(out);
+        varint::put(self.reads.len() as u64, out);
         for key in &self.reads {
             put_slice(key.as_slice(), out);
         }
-        self.scans.len().put(out);
+        varint::put(self.scans.len() as u64, out);
         for range in self.scans.iter() {
             put_slice(range.first.as_slice(), out);
             put_optional(range.end.as_ref().map(Key::as_slice), out);
@@ -97,7 +97,7 @@ impl Wire for Footprint {
 }
 
 fn put_slice(bytes: &[u8], out: &mut BytesMut) {
-    bytes.len().put(out);
+    varint::put(bytes.len() as u64, out);
     out.put_slice(bytes);
 }
 
@@ -111,7 +111,7 @@ fn put_optional(bytes: Option<&[u8]>, out: &mut BytesMut) {
 fn take_optional(input: &mut Bytes) -> Result<Option<Bytes>, DecodeError> {
     match input.try_get_u8()? {
         0 => Ok(None),
-        1 => Ok(Some(Field::take(input)?)),
+        1 => Ok(Some(take_copy(input)?)),
         found => Err(DecodeError::UnknownKind { field: "presence", found }),
     }
 }

@@ -2,10 +2,10 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_clocks::Timestamp;
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire};
 
 use super::{ClientId, Lock, Owner, Response};
-use crate::wire::{Field, take_version};
+use crate::wire::{take_optional_copy, take_version};
 
 /// The storage of one row: a small ordered map of bytes. Implement it to keep rows in a store of
 /// your own; [`Row`](super::Row) keeps one in memory.
@@ -198,40 +198,40 @@ impl Change {
     }
 }
 
-impl Field for Head {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for Head {
+    fn encode(&self, out: &mut BytesMut) {
         out.put_u8(1);
-        self.intent.put(out);
-        self.newest.put(out);
+        self.intent.encode(out);
+        self.newest.encode(out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, 1)?;
-        Ok(Self { intent: Field::take(input)?, newest: Field::take(input)? })
+        Ok(Self { intent: Wire::decode(input)?, newest: Wire::decode(input)? })
     }
 }
 
-impl Field for Intent {
-    fn put(&self, out: &mut BytesMut) {
-        self.lock.put(out);
-        self.value.put(out);
+impl Wire for Intent {
+    fn encode(&self, out: &mut BytesMut) {
+        self.lock.encode(out);
+        self.value.encode(out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { lock: Field::take(input)?, value: Field::take(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { lock: Wire::decode(input)?, value: take_optional_copy(input)? })
     }
 }
 
-impl Field for Version {
-    fn put(&self, out: &mut BytesMut) {
-        self.commit.put(out);
-        self.owner.put(out);
-        self.value.put(out);
+impl Wire for Version {
+    fn encode(&self, out: &mut BytesMut) {
+        self.commit.encode(out);
+        self.owner.encode(out);
+        self.value.encode(out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let commit = Field::take(input)?;
-        Ok(Self { commit, owner: Field::take(input)?, value: Field::take(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let commit = Wire::decode(input)?;
+        Ok(Self { commit, owner: Wire::decode(input)?, value: take_optional_copy(input)? })
     }
 }
 
@@ -249,14 +249,14 @@ pub fn deletion_in_head(cell: &[u8]) -> Option<Timestamp> {
     (value == [0]).then(|| Timestamp::from_u64(u64::from_be_bytes(*commit)))
 }
 
-fn take_all<T: Field>(mut cell: Bytes) -> Result<T, DecodeError> {
-    let value = T::take(&mut cell)?;
+fn take_all<T: Wire>(mut cell: Bytes) -> Result<T, DecodeError> {
+    let value = T::decode(&mut cell)?;
     if cell.is_empty() { Ok(value) } else { Err(DecodeError::Mismatch { field: "cell" }) }
 }
 
-fn to_bytes(value: &impl Field) -> Bytes {
+fn to_bytes(value: &impl Wire) -> Bytes {
     let mut out = BytesMut::with_capacity(64);
-    value.put(&mut out);
+    value.encode(&mut out);
     out.freeze()
 }
 

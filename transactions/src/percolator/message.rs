@@ -6,7 +6,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire};
 
 use super::{Reply, Request, RequestId};
-use crate::wire::{Field, take_version};
+use crate::wire::{take_copy, take_version};
 
 /// A message between the driver of a [`Client`](super::Client) and a [`Shard`](super::Shard).
 ///
@@ -42,14 +42,14 @@ impl Wire for Message {
         match self {
             Self::Request(Request { id, key, call }) => {
                 out.put_u8(1);
-                id.put(out);
-                key.put(out);
-                call.put(out);
+                id.encode(out);
+                key.encode(out);
+                call.encode(out);
             }
             Self::Reply { id, reply } => {
                 out.put_u8(2);
-                id.put(out);
-                reply.put(out);
+                id.encode(out);
+                reply.encode(out);
             }
         }
     }
@@ -57,13 +57,13 @@ impl Wire for Message {
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, 1)?;
         let kind = input.try_get_u8()?;
-        let id = Field::take(input)?;
+        let id = Wire::decode(input)?;
         match kind {
             1 => {
-                let key = Field::take(input)?;
-                Ok(Self::Request(Request { id, key, call: Field::take(input)? }))
+                let key = take_copy(input)?;
+                Ok(Self::Request(Request { id, key, call: Wire::decode(input)? }))
             }
-            2 => Ok(Self::Reply { id, reply: Field::take(input)? }),
+            2 => Ok(Self::Reply { id, reply: Wire::decode(input)? }),
             found => Err(DecodeError::UnknownKind { field: "message", found }),
         }
     }

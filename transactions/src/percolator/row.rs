@@ -5,10 +5,10 @@ use std::ops::Bound;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_clocks::Timestamp;
-use quorate_core::{DecodeError, Wire};
+use quorate_core::{DecodeError, Wire, list, varint};
 
 use super::{Cells, Change, Read, Response, Write};
-use crate::wire::{Field, take_version};
+use crate::wire::{UNLIMITED, take_version};
 
 /// The versions, the lock, the outcomes and the horizon of one key, as a plain value.
 ///
@@ -110,17 +110,17 @@ impl Cells for InMemory<'_> {
 impl Wire for Row {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(1);
-        self.horizon.put(out);
-        self.cells.len().put(out);
+        self.horizon.encode(out);
+        varint::put(self.cells.len() as u64, out);
         for (name, value) in &self.cells {
-            Change { name: name.clone(), value: Some(value.clone()) }.put(out);
+            Change { name: name.clone(), value: Some(value.clone()) }.encode(out);
         }
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, 1)?;
-        let mut row = Self { horizon: Field::take(input)?, cells: CellMap::new() };
-        for Change { name, value } in Vec::take(input)? {
+        let mut row = Self { horizon: Wire::decode(input)?, cells: CellMap::new() };
+        for Change { name, value } in list::take(UNLIMITED, input, Wire::decode)? {
             let is_in_order = row.cells.last_key_value().is_none_or(|(last, _)| *last < name);
             match value {
                 Some(value) if is_in_order => row.cells.insert(name, value),

@@ -2,93 +2,118 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_clocks::Timestamp;
-use quorate_core::{DecodeError, Wire};
+use quorate_core::{DecodeError, Wire, list, varint};
 
 use super::{
     Call, Change, ClientId, KeyRange, Lock, Owner, Page, Read, Reply, RequestId, Response, Write,
 };
-use crate::wire::{Field, take_version};
+use crate::wire::{UNLIMITED, take_copy, take_optional_copy, take_version};
 
 impl Wire for Read {
     fn encode(&self, out: &mut BytesMut) {
-        put_kind(VERSION, self, out);
+        out.put_u8(VERSION);
+        self.put_bare(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, VERSION)?;
-        take(input)
+        Self::take_bare(input)
     }
 }
 
 impl Wire for Write {
     fn encode(&self, out: &mut BytesMut) {
-        put_kind(VERSION, self, out);
+        out.put_u8(VERSION);
+        self.put_bare(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, VERSION)?;
-        take(input)
+        Self::take_bare(input)
     }
 }
 
 impl Wire for Response {
     fn encode(&self, out: &mut BytesMut) {
-        put_kind(VERSION, self, out);
+        out.put_u8(VERSION);
+        self.put_bare(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, VERSION)?;
-        take(input)
+        Self::take_bare(input)
     }
 }
 
-impl Field for Call {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for Call {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Timestamp { may_repeat } => put_kind(1, may_repeat, out),
-            Self::Read(read) => put_kind(2, read, out),
-            Self::Write(write) => put_kind(3, write, out),
+            Self::Read(read) => {
+                out.put_u8(2);
+                read.put_bare(out);
+            }
+            Self::Write(write) => {
+                out.put_u8(3);
+                write.put_bare(out);
+            }
             Self::Scan { end, max_rows, read } => {
                 put_kind(4, end, out);
-                max_rows.put(out);
-                read.put(out);
+                varint::put(*max_rows as u64, out);
+                read.put_bare(out);
             }
             Self::RaiseHorizon(horizon) => put_kind(5, horizon, out),
         }
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Timestamp { may_repeat: take(input)? },
-            2 => Self::Read(take(input)?),
-            3 => Self::Write(take(input)?),
-            4 => Self::Scan { end: take(input)?, max_rows: take(input)?, read: take(input)? },
-            5 => Self::RaiseHorizon(take(input)?),
+            1 => Self::Timestamp { may_repeat: Wire::decode(input)? },
+            2 => Self::Read(Read::take_bare(input)?),
+            3 => Self::Write(Write::take_bare(input)?),
+            4 => Self::Scan {
+                end: take_optional_copy(input)?,
+                max_rows: varint::take_as("max_rows", input)?,
+                read: Read::take_bare(input)?,
+            },
+            5 => Self::RaiseHorizon(Wire::decode(input)?),
             found => return Err(DecodeError::UnknownKind { field: "call", found }),
         })
     }
 }
 
-impl Field for Reply {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for Reply {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Timestamp(timestamp) => put_kind(1, timestamp, out),
-            Self::Row(response) => put_kind(2, response, out),
+            Self::Row(response) => {
+                out.put_u8(2);
+                response.put_bare(out);
+            }
             Self::Page(Page { rows, next, horizon }) => {
-                put_kind(3, rows, out);
-                next.put(out);
-                horizon.put(out);
+                out.put_u8(3);
+                varint::put(rows.len() as u64, out);
+                for (key, response) in rows {
+                    key.encode(out);
+                    response.put_bare(out);
+                }
+                next.encode(out);
+                horizon.encode(out);
             }
             Self::Refused { reason } => put_kind(4, reason, out),
         }
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Timestamp(take(input)?),
-            2 => Self::Row(take(input)?),
-            3 => Self::Page(Page { rows: take(input)?, next: take(input)?, horizon: take(input)? }),
-            4 => Self::Refused { reason: take(input)? },
+            1 => Self::Timestamp(Wire::decode(input)?),
+            2 => Self::Row(Response::take_bare(input)?),
+            3 => Self::Page(Page {
+                rows: list::take(UNLIMITED, input, take_row)?,
+                next: take_optional_copy(input)?,
+                horizon: Wire::decode(input)?,
+            }),
+            4 => Self::Refused { reason: Wire::decode(input)? },
             found => return Err(DecodeError::UnknownKind { field: "reply", found }),
         })
     }
@@ -101,8 +126,9 @@ impl Field for Reply {
 /// 4 OldLock    horizon
 /// 5 Garbage    horizon
 /// ```
-impl Field for Read {
-    fn put(&self, out: &mut BytesMut) {
+impl Read {
+    /// Appends the value without a version, as a field of a larger format.
+    pub(crate) fn put_bare(&self, out: &mut BytesMut) {
         match self {
             Self::Get { at } => put_kind(1, at, out),
             Self::Validate { owner, commit } => put_timed(2, *owner, *commit, out),
@@ -112,13 +138,13 @@ impl Field for Read {
         }
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    pub(crate) fn take_bare(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Get { at: take(input)? },
-            2 => Self::Validate { owner: take(input)?, commit: take(input)? },
-            3 => Self::Status { owner: take(input)? },
-            4 => Self::OldLock { horizon: take(input)? },
-            5 => Self::Garbage { horizon: take(input)? },
+            1 => Self::Get { at: Wire::decode(input)? },
+            2 => Self::Validate { owner: Wire::decode(input)?, commit: Wire::decode(input)? },
+            3 => Self::Status { owner: Wire::decode(input)? },
+            4 => Self::OldLock { horizon: Wire::decode(input)? },
+            5 => Self::Garbage { horizon: Wire::decode(input)? },
             found => return Err(DecodeError::UnknownKind { field: "read", found }),
         })
     }
@@ -132,12 +158,13 @@ impl Field for Read {
 /// 5 Unlock     owner
 /// 6 Collect    horizon
 /// ```
-impl Field for Write {
-    fn put(&self, out: &mut BytesMut) {
+impl Write {
+    /// Appends the value without a version, as a field of a larger format.
+    pub(crate) fn put_bare(&self, out: &mut BytesMut) {
         match self {
             Self::Prewrite { lock, value } => {
                 put_kind(1, lock, out);
-                value.put(out);
+                value.encode(out);
             }
             Self::Extend { owner, expires } => put_timed(2, *owner, *expires, out),
             Self::Commit { owner, at } => put_timed(3, *owner, *at, out),
@@ -147,14 +174,14 @@ impl Field for Write {
         }
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    pub(crate) fn take_bare(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Prewrite { lock: take(input)?, value: take(input)? },
-            2 => Self::Extend { owner: take(input)?, expires: take(input)? },
-            3 => Self::Commit { owner: take(input)?, at: take(input)? },
-            4 => Self::Abort { owner: take(input)?, now: take(input)? },
-            5 => Self::Unlock { owner: take(input)? },
-            6 => Self::Collect { horizon: take(input)? },
+            1 => Self::Prewrite { lock: Wire::decode(input)?, value: take_optional_copy(input)? },
+            2 => Self::Extend { owner: Wire::decode(input)?, expires: Wire::decode(input)? },
+            3 => Self::Commit { owner: Wire::decode(input)?, at: Wire::decode(input)? },
+            4 => Self::Abort { owner: Wire::decode(input)?, now: Wire::decode(input)? },
+            5 => Self::Unlock { owner: Wire::decode(input)? },
+            6 => Self::Collect { horizon: Wire::decode(input)? },
             found => return Err(DecodeError::UnknownKind { field: "write", found }),
         })
     }
@@ -166,8 +193,9 @@ impl Field for Write {
 /// 3 Locked   lock    7 Missing                11 Outdated   option value
 /// 4 Changed          8 Committed   at
 /// ```
-impl Field for Response {
-    fn put(&self, out: &mut BytesMut) {
+impl Response {
+    /// Appends the value without a version, as a field of a larger format.
+    pub(crate) fn put_bare(&self, out: &mut BytesMut) {
         match self {
             Self::Nothing => out.put_u8(1),
             Self::Value(value) => put_kind(2, value, out),
@@ -183,117 +211,109 @@ impl Field for Response {
         }
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    pub(crate) fn take_bare(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Nothing,
-            2 => Self::Value(take(input)?),
-            3 => Self::Locked(take(input)?),
+            2 => Self::Value(take_copy(input)?),
+            3 => Self::Locked(Wire::decode(input)?),
             4 => Self::Changed,
-            5 => Self::TooOld { horizon: take(input)? },
+            5 => Self::TooOld { horizon: Wire::decode(input)? },
             6 => Self::Held,
             7 => Self::Missing,
-            8 => Self::Committed(take(input)?),
+            8 => Self::Committed(Wire::decode(input)?),
             9 => Self::RolledBack,
             10 => Self::Garbage,
-            11 => Self::Outdated(take(input)?),
+            11 => Self::Outdated(take_optional_copy(input)?),
             found => return Err(DecodeError::UnknownKind { field: "response", found }),
         })
     }
 }
 
-/// A row of a page.
-impl Field for (Bytes, Response) {
-    fn put(&self, out: &mut BytesMut) {
-        self.0.put(out);
-        self.1.put(out);
+fn take_row(input: &mut Bytes) -> Result<(Bytes, Response), DecodeError> {
+    Ok((take_copy(input)?, Response::take_bare(input)?))
+}
+
+impl Wire for Lock {
+    fn encode(&self, out: &mut BytesMut) {
+        self.owner.encode(out);
+        self.primary.encode(out);
+        self.expires.encode(out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok((take(input)?, take(input)?))
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            owner: Wire::decode(input)?,
+            primary: take_optional_copy(input)?,
+            expires: Wire::decode(input)?,
+        })
     }
 }
 
-impl Field for Lock {
-    fn put(&self, out: &mut BytesMut) {
-        self.owner.put(out);
-        self.primary.put(out);
-        self.expires.put(out);
+impl Wire for ClientId {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.0, out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { owner: take(input)?, primary: take(input)?, expires: take(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        varint::take("number", input).map(Self)
     }
 }
 
-impl Field for ClientId {
-    fn put(&self, out: &mut BytesMut) {
-        self.0.put(out);
+impl Wire for Owner {
+    fn encode(&self, out: &mut BytesMut) {
+        self.start.encode(out);
+        self.client.encode(out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        take(input).map(Self)
-    }
-}
-
-impl Field for Owner {
-    fn put(&self, out: &mut BytesMut) {
-        self.start.put(out);
-        self.client.put(out);
-    }
-
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { start: take(input)?, client: take(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { start: Wire::decode(input)?, client: Wire::decode(input)? })
     }
 }
 
-impl Field for RequestId {
-    fn put(&self, out: &mut BytesMut) {
-        self.client.put(out);
-        self.sequence.put(out);
+impl Wire for RequestId {
+    fn encode(&self, out: &mut BytesMut) {
+        self.client.encode(out);
+        varint::put(self.sequence, out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { client: take(input)?, sequence: take(input)? })
-    }
-}
-
-impl Field for KeyRange {
-    fn put(&self, out: &mut BytesMut) {
-        self.first.put(out);
-        self.end.put(out);
-    }
-
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { first: take(input)?, end: take(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { client: Wire::decode(input)?, sequence: varint::take("sequence", input)? })
     }
 }
 
-impl Field for Change {
-    fn put(&self, out: &mut BytesMut) {
-        self.name.put(out);
-        self.value.put(out);
+impl Wire for KeyRange {
+    fn encode(&self, out: &mut BytesMut) {
+        self.first.encode(out);
+        self.end.encode(out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let change = Self { name: take(input)?, value: take(input)? };
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { first: take_copy(input)?, end: take_optional_copy(input)? })
+    }
+}
+
+impl Wire for Change {
+    fn encode(&self, out: &mut BytesMut) {
+        self.name.encode(out);
+        self.value.encode(out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let change = Self { name: take_copy(input)?, value: take_optional_copy(input)? };
         change.check()?;
         Ok(change)
     }
 }
 
-pub(super) fn take<T: Field>(input: &mut Bytes) -> Result<T, DecodeError> {
-    T::take(input)
-}
-
 /// Appends the number of a variant, and its first field.
-pub(super) fn put_kind(kind: u8, first: &impl Field, out: &mut BytesMut) {
+pub(super) fn put_kind(kind: u8, first: &impl Wire, out: &mut BytesMut) {
     out.put_u8(kind);
-    first.put(out);
+    first.encode(out);
 }
 
 fn put_timed(kind: u8, owner: Owner, time: Timestamp, out: &mut BytesMut) {
     put_kind(kind, &owner, out);
-    time.put(out);
+    time.encode(out);
 }
 
 const VERSION: u8 = 1;

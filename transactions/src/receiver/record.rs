@@ -3,9 +3,9 @@
 use std::fmt;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, Instant, Wire};
+use quorate_core::{DecodeError, Instant, Wire, varint};
 
-use crate::wire::{Field, Quoted, take_version};
+use crate::wire::{Quoted, take_copy, take_version};
 
 /// The key, the fingerprint, the answer and the age of a finished request. It is stored by `Wire`.
 ///
@@ -47,27 +47,27 @@ impl PartialEq for Record {
 impl Wire for Record {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(if self.stamp.is_some() { 2 } else { 1 });
-        self.key.put(out);
-        self.fingerprint.put(out);
-        self.answer.put(out);
+        self.key.encode(out);
+        varint::put(self.fingerprint, out);
+        self.answer.encode(out);
         if let Some(Stamp { clock_id, finished_at, written_at }) = self.stamp {
-            clock_id.put(out);
-            written_at.put(out);
-            (written_at.as_nanos() - finished_at.as_nanos()).put(out);
+            varint::put(clock_id, out);
+            written_at.encode(out);
+            varint::put(written_at.as_nanos() - finished_at.as_nanos(), out);
         }
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let version = take_version(input, 2)?;
-        let key = Field::take(input)?;
-        let fingerprint = Field::take(input)?;
-        let answer = Field::take(input)?;
+        let key = take_copy(input)?;
+        let fingerprint = varint::take("fingerprint", input)?;
+        let answer = take_copy(input)?;
         if version == 1 {
             return Ok(Self { key, fingerprint, answer, stamp: None });
         }
-        let clock_id = u64::take(input)?;
-        let written_at = Instant::take(input)?;
-        let age = u64::take(input)?;
+        let clock_id = varint::take("clock_id", input)?;
+        let written_at = Instant::decode(input)?;
+        let age = varint::take("age", input)?;
         let finished_at = written_at.as_nanos().checked_sub(age).map(Instant::from_nanos);
         let finished_at =
             finished_at.ok_or(DecodeError::OutOfRange { field: "age", found: age })?;

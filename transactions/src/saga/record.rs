@@ -4,13 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, Instant, Wire};
+use quorate_core::{DecodeError, Instant, Wire, list, varint};
 
 use super::definition::function_hash;
 use super::flow::{Signal, Turn};
 use super::{Outcome, Resolution, SagaId, StepState};
 use crate::journal::Position;
-use crate::wire::{Field, Quoted, take_version};
+use crate::wire::{Quoted, UNLIMITED, take_copy, take_version};
 
 /// A record of an [`Executor`](super::Executor).
 ///
@@ -207,22 +207,22 @@ impl Finished {
 impl Wire for Record {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(self.version());
-        self.owner.put(out);
+        varint::put(self.owner, out);
         if let Some(header) = &self.header {
-            header.put(out);
+            header.encode(out);
         }
-        self.id.0.put(out);
-        self.number.put(out);
-        self.entry.put(out);
+        out.put_u128_le(self.id.0);
+        varint::put(self.number, out);
+        self.entry.encode(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let version = take_version(input, 3)?;
-        let owner = u64::take(input)?;
-        let header = if version == 1 { None } else { Some(Header::take(input)?) };
-        let id = SagaId(u128::take(input)?);
-        let number = u64::take(input)?;
-        let entry = Entry::take(input)?;
+        let owner = varint::take("owner", input)?;
+        let header = if version == 1 { None } else { Some(Header::decode(input)?) };
+        let id = SagaId(input.try_get_u128_le()?);
+        let number = varint::take("number", input)?;
+        let entry = Entry::decode(input)?;
 
         let record = Self { owner, header, id, number, entry };
         if record.version() != version {
@@ -232,110 +232,113 @@ impl Wire for Record {
     }
 }
 
-impl Field for Header {
-    fn put(&self, out: &mut BytesMut) {
-        self.position.put(out);
-        self.writer.put(out);
-        (self.position.sequence - self.confirmed).put(out);
+impl Wire for Header {
+    fn encode(&self, out: &mut BytesMut) {
+        self.position.encode(out);
+        varint::put(self.writer, out);
+        varint::put(self.position.sequence - self.confirmed, out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let position = Position::take(input)?;
-        let writer = u64::take(input)?;
-        let found = u64::take(input)?;
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let position = Position::decode(input)?;
+        let writer = varint::take("writer", input)?;
+        let found = varint::take("found", input)?;
         let confirmed = position.sequence.checked_sub(found);
         let confirmed = confirmed.ok_or(DecodeError::OutOfRange { field: "confirmed", found })?;
         Ok(Self { position, writer, confirmed })
     }
 }
 
-impl Field for Entry {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for Entry {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Owner => out.put_u8(0),
             Self::Change { position, change } => {
                 out.put_u8(1);
-                position.put(out);
-                change.put(out);
+                varint::put(*position as u64, out);
+                change.encode(out);
             }
             Self::Finished(finished) => {
                 out.put_u8(2);
-                finished.put(out);
+                finished.encode(out);
             }
             Self::Uptime(uptime) => {
                 out.put_u8(3);
-                uptime.put(out);
+                uptime.encode(out);
             }
             Self::Crashes(count) => {
                 out.put_u8(4);
-                count.put(out);
+                varint::put(u64::from(*count), out);
             }
         }
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             0 => Self::Owner,
-            1 => Self::Change { position: Field::take(input)?, change: Field::take(input)? },
-            2 => Self::Finished(Field::take(input)?),
-            3 => Self::Uptime(Field::take(input)?),
-            4 => Self::Crashes(Field::take(input)?),
+            1 => Self::Change {
+                position: varint::take_as("position", input)?,
+                change: Wire::decode(input)?,
+            },
+            2 => Self::Finished(Wire::decode(input)?),
+            3 => Self::Uptime(Wire::decode(input)?),
+            4 => Self::Crashes(varint::take_as("number", input)?),
             found => return Err(DecodeError::UnknownKind { field: "Entry", found }),
         })
     }
 }
 
-impl Field for Change {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for Change {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Started { name, hash, input } => {
                 out.put_u8(0);
-                name.put(out);
-                hash.put(out);
-                input.put(out);
+                name.encode(out);
+                out.put_u128_le(*hash);
+                input.encode(out);
             }
             Self::Step { index, end, bytes } => {
                 out.put_u8(1);
-                index.put(out);
-                end.put(out);
-                bytes.put(out);
+                varint::put(*index as u64, out);
+                end.encode(out);
+                bytes.encode(out);
             }
             Self::Cancelled => out.put_u8(2),
             Self::Resumed(resolution) => {
                 out.put_u8(3);
-                resolution.put(out);
+                resolution.encode(out);
             }
             Self::Corrupt => out.put_u8(4),
             Self::Turn(turn) => {
                 out.put_u8(5);
-                turn.put(out);
+                turn.encode(out);
             }
             Self::Signal(signal) => {
                 out.put_u8(6);
-                signal.put(out);
+                signal.encode(out);
             }
             Self::Expired => out.put_u8(7),
             Self::TurnedBack => out.put_u8(8),
         }
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             0 => Self::Started {
-                name: Field::take(input)?,
-                hash: Field::take(input)?,
-                input: Field::take(input)?,
+                name: Wire::decode(input)?,
+                hash: input.try_get_u128_le()?,
+                input: take_copy(input)?,
             },
             1 => Self::Step {
-                index: Field::take(input)?,
-                end: End::take(input)?,
-                bytes: Field::take(input)?,
+                index: varint::take_as("index", input)?,
+                end: End::decode(input)?,
+                bytes: take_copy(input)?,
             },
             2 => Self::Cancelled,
-            3 => Self::Resumed(Resolution::take(input)?),
+            3 => Self::Resumed(Resolution::decode(input)?),
             4 => Self::Corrupt,
-            5 => Self::Turn(Arc::new(Field::take(input)?)),
-            6 => Self::Signal(Arc::new(Field::take(input)?)),
+            5 => Self::Turn(Arc::new(Wire::decode(input)?)),
+            6 => Self::Signal(Arc::new(Wire::decode(input)?)),
             7 => Self::Expired,
             8 => Self::TurnedBack,
             found => return Err(DecodeError::UnknownKind { field: "Change", found }),
@@ -343,33 +346,33 @@ impl Field for Change {
     }
 }
 
-impl Field for Finished {
-    fn put(&self, out: &mut BytesMut) {
-        self.hash.put(out);
-        self.fingerprint.put(out);
-        self.at.put(out);
-        self.states.put(out);
+impl Wire for Finished {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u128_le(self.hash);
+        out.put_u128_le(self.fingerprint);
+        self.at.encode(out);
+        list::put(&self.states, out);
         match &self.outcome {
             Outcome::Done(output) => {
                 out.put_u8(0);
-                output.put(out);
+                output.encode(out);
             }
             Outcome::Undone(message) => {
                 out.put_u8(1);
-                message.put(out);
+                message.encode(out);
             }
             Outcome::Parked => out.put_u8(2),
         }
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let hash = u128::take(input)?;
-        let fingerprint = u128::take(input)?;
-        let at = Instant::take(input)?;
-        let states = Vec::take(input)?;
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let hash = input.try_get_u128_le()?;
+        let fingerprint = input.try_get_u128_le()?;
+        let at = Instant::decode(input)?;
+        let states = list::take(UNLIMITED, input, Wire::decode)?;
         let outcome = match input.try_get_u8()? {
-            0 => Outcome::Done(Field::take(input)?),
-            1 => Outcome::Undone(Field::take(input)?),
+            0 => Outcome::Done(take_copy(input)?),
+            1 => Outcome::Undone(take_copy(input)?),
             2 => Outcome::Parked,
             found => return Err(DecodeError::UnknownKind { field: "Outcome", found }),
         };
@@ -377,8 +380,8 @@ impl Field for Finished {
     }
 }
 
-impl Field for End {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for End {
+    fn encode(&self, out: &mut BytesMut) {
         out.put_u8(match self {
             Self::Done => 0,
             Self::Refused => 1,
@@ -390,7 +393,7 @@ impl Field for End {
         });
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             0 => Self::Done,
             1 => Self::Refused,
@@ -404,8 +407,8 @@ impl Field for End {
     }
 }
 
-impl Field for Resolution {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for Resolution {
+    fn encode(&self, out: &mut BytesMut) {
         out.put_u8(match self {
             Self::Retry => 0,
             Self::Skip => 1,
@@ -415,7 +418,7 @@ impl Field for Resolution {
         });
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             0 => Self::Retry,
             1 => Self::Skip,
@@ -427,8 +430,8 @@ impl Field for Resolution {
     }
 }
 
-impl Field for StepState {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for StepState {
+    fn encode(&self, out: &mut BytesMut) {
         out.put_u8(match self {
             Self::Waiting => 0,
             Self::Started => 1,
@@ -440,7 +443,7 @@ impl Field for StepState {
         });
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             0 => Self::Waiting,
             1 => Self::Started,

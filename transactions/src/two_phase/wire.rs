@@ -3,10 +3,10 @@
 use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, NodeId, Wire};
+use quorate_core::{DecodeError, NodeId, Wire, list, varint};
 
 use crate::journal::Position;
-use crate::wire::{Field, Quoted, take_version};
+use crate::wire::{Quoted, UNLIMITED, take_copy, take_version};
 use crate::{Decision, TransactionId};
 
 /// A message between two [`TwoPhaseCommit`](super::TwoPhaseCommit) cores.
@@ -179,22 +179,22 @@ impl Wire for Message {
         };
         let version = if kind <= 7 { 1 } else { 2 };
         out.put_u8(version);
-        self.id.put(out);
+        self.id.put_bare(out);
         out.put_u8(kind);
         match &self.body {
-            Body::Prepare(work) => work.put(out),
-            Body::Yes(branch) => branch.put(out),
+            Body::Prepare(work) => work.encode(out),
+            Body::Yes(branch) => varint::put(*branch, out),
             Body::Decide(branch, decision) => {
-                branch.put(out);
-                decision.put(out);
+                varint::put(*branch, out);
+                decision.encode(out);
             }
             Body::RepeatedYes { branch, fingerprint } => {
-                branch.put(out);
-                fingerprint.put(out);
+                varint::put(*branch, out);
+                varint::put(*fingerprint, out);
             }
             Body::Echo { probe, last_number } => {
-                probe.put(out);
-                last_number.put(out);
+                varint::put(*probe, out);
+                varint::put(*last_number, out);
             }
             Body::No | Body::ReadOnly | Body::Acknowledge | Body::Mixed => {}
             Body::Orphaned | Body::LostVote => {}
@@ -203,19 +203,23 @@ impl Wire for Message {
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let version = take_version(input, 2)?;
-        let id = Field::take(input)?;
+        let id = TransactionId::take_bare(input)?;
         let body = match (version, input.try_get_u8()?) {
-            (1, 1) => Body::Prepare(Field::take(input)?),
-            (1, 2) => Body::Yes(Field::take(input)?),
+            (1, 1) => Body::Prepare(take_copy(input)?),
+            (1, 2) => Body::Yes(varint::take("number", input)?),
             (1, 3) => Body::No,
             (1, 4) => Body::ReadOnly,
-            (1, 5) => Body::Decide(Field::take(input)?, Field::take(input)?),
+            (1, 5) => Body::Decide(varint::take("number", input)?, Wire::decode(input)?),
             (1, 6) => Body::Acknowledge,
             (1, 7) => Body::Mixed,
-            (2, 8) => {
-                Body::RepeatedYes { branch: u64::take(input)?, fingerprint: u64::take(input)? }
-            }
-            (2, 9) => Body::Echo { probe: u64::take(input)?, last_number: u64::take(input)? },
+            (2, 8) => Body::RepeatedYes {
+                branch: varint::take("branch", input)?,
+                fingerprint: varint::take("fingerprint", input)?,
+            },
+            (2, 9) => Body::Echo {
+                probe: varint::take("probe", input)?,
+                last_number: varint::take("last_number", input)?,
+            },
             (2, 10) => Body::Orphaned,
             (2, 11) => Body::LostVote,
             (_, found) => return Err(DecodeError::UnknownKind { field: "Body", found }),
@@ -228,40 +232,43 @@ impl Wire for Record {
     fn encode(&self, out: &mut BytesMut) {
         let is_version_2 = self.position.is_some();
         out.put_u8(if is_version_2 { 2 } else { 1 });
-        self.start.put(out);
+        varint::put(self.start, out);
         if let Some(position) = &self.position {
-            position.put(out);
+            position.encode(out);
         }
         match &self.entry {
             Entry::Started(node, counters) => {
                 out.put_u8(1);
-                node.put(out);
-                counters.branch.put(out);
-                counters.commit.put(out);
-                counters.applied.put(out);
+                node.encode(out);
+                varint::put(counters.branch, out);
+                varint::put(counters.commit, out);
+                varint::put(counters.applied, out);
                 if is_version_2 {
-                    counters.first_branch.put(out);
+                    varint::put(counters.first_branch, out);
                 }
             }
             Entry::Committed { id, nodes, branches } => {
                 out.put_u8(2);
-                id.put(out);
-                nodes.put(out);
-                branches.put(out);
+                id.put_bare(out);
+                list::put(nodes, out);
+                list::put_varints(branches.iter().copied(), out);
             }
             Entry::Ended(ids) => {
                 out.put_u8(3);
-                ids.put(out);
+                varint::put(ids.len() as u64, out);
+                for id in ids {
+                    id.put_bare(out);
+                }
             }
             Entry::Branch { id, branch, commit } => {
                 out.put_u8(4);
-                id.put(out);
-                branch.number.put(out);
-                branch.phase.put(out);
-                branch.redo.put(out);
-                commit.put(out);
+                id.put_bare(out);
+                varint::put(branch.number, out);
+                branch.phase.encode(out);
+                branch.redo.encode(out);
+                varint::put(*commit, out);
                 if is_version_2 {
-                    branch.fingerprint.put(out);
+                    varint::put(branch.fingerprint, out);
                 }
             }
         }
@@ -269,30 +276,32 @@ impl Wire for Record {
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let is_version_2 = take_version(input, 2)? == 2;
-        let start = u64::take(input)?;
-        let position = if is_version_2 { Some(Position::take(input)?) } else { None };
+        let start = varint::take("start", input)?;
+        let position = if is_version_2 { Some(Position::decode(input)?) } else { None };
         let entry = match input.try_get_u8()? {
             1 => {
-                let node = NodeId::take(input)?;
-                let branch = u64::take(input)?;
-                let commit = u64::take(input)?;
-                let applied = u64::take(input)?;
-                let first_branch = if is_version_2 { u64::take(input)? } else { 0 };
+                let node = NodeId::decode(input)?;
+                let branch = varint::take("branch", input)?;
+                let commit = varint::take("commit", input)?;
+                let applied = varint::take("applied", input)?;
+                let first_branch =
+                    if is_version_2 { varint::take("first_branch", input)? } else { 0 };
                 Entry::Started(node, Counters { first_branch, branch, commit, applied })
             }
             2 => Entry::Committed {
-                id: Field::take(input)?,
-                nodes: Field::take(input)?,
-                branches: Field::take(input)?,
+                id: TransactionId::take_bare(input)?,
+                nodes: list::take(UNLIMITED, input, Wire::decode)?,
+                branches: list::take(UNLIMITED, input, |input| varint::take("branches", input))?,
             },
-            3 => Entry::Ended(Field::take(input)?),
+            3 => Entry::Ended(list::take(UNLIMITED, input, TransactionId::take_bare)?),
             4 => {
-                let id = Field::take(input)?;
-                let number = u64::take(input)?;
-                let phase = Phase::take(input)?;
-                let redo = Field::take(input)?;
-                let commit = u64::take(input)?;
-                let fingerprint = if is_version_2 { u64::take(input)? } else { NO_FINGERPRINT };
+                let id = TransactionId::take_bare(input)?;
+                let number = varint::take("number", input)?;
+                let phase = Phase::decode(input)?;
+                let redo = take_copy(input)?;
+                let commit = varint::take("commit", input)?;
+                let fingerprint =
+                    if is_version_2 { varint::take("fingerprint", input)? } else { NO_FINGERPRINT };
                 Entry::Branch { id, branch: Branch { number, phase, redo, fingerprint }, commit }
             }
             found => return Err(DecodeError::UnknownKind { field: "Entry", found }),
@@ -301,8 +310,8 @@ impl Wire for Record {
     }
 }
 
-impl Field for Phase {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for Phase {
+    fn encode(&self, out: &mut BytesMut) {
         let (kind, decision) = match self {
             Self::Working => (0, None),
             Self::Prepared => (1, None),
@@ -313,18 +322,18 @@ impl Field for Phase {
         };
         out.put_u8(kind);
         if let Some(decision) = decision {
-            decision.put(out);
+            decision.encode(out);
         }
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             0 => Self::Working,
             1 => Self::Prepared,
-            2 => Self::Resolved(Decision::take(input)?),
-            3 => Self::Mixed(Decision::take(input)?),
-            4 => Self::Decided(Decision::take(input)?),
-            5 => Self::Forgotten(Decision::take(input)?),
+            2 => Self::Resolved(Decision::decode(input)?),
+            3 => Self::Mixed(Decision::decode(input)?),
+            4 => Self::Decided(Decision::decode(input)?),
+            5 => Self::Forgotten(Decision::decode(input)?),
             found => return Err(DecodeError::UnknownKind { field: "Phase", found }),
         })
     }

@@ -5,12 +5,14 @@ use quorate_core::{DecodeError, Instant};
 use sha2::{Digest as _, Sha256};
 
 pub use super::functions::Registry;
+use quorate_core::Wire;
+
 use super::value::{self, Comparison};
 use super::{Cause, Entry, Error, Failed, State, Status, Value, history};
 use crate::saga::flow::Signal;
 use crate::saga::record::Change;
 use crate::saga::{Outcome, SagaId};
-use crate::wire::{Field as _, take_version};
+use crate::wire::take_version;
 
 /// A signal on its way to a saga.
 #[derive(Clone, Debug)]
@@ -48,7 +50,7 @@ impl StoredHistory {
         let mut history = vec![Change::Started { name: name.to_owned(), hash: 0, input }];
         while !changes.is_empty() {
             take_version(&mut changes, 1)?;
-            history.push(Change::take(&mut changes)?);
+            history.push(Change::decode(&mut changes)?);
         }
         Ok(Self(history))
     }

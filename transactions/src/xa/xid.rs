@@ -3,9 +3,7 @@
 use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::DecodeError;
-
-use crate::wire::Field;
+use quorate_core::{DecodeError, Wire, varint};
 
 /// The globally unique id of one branch of a transaction. Store it as its text:
 ///
@@ -63,18 +61,18 @@ impl Xid {
 }
 
 /// Records name only whole transactions.
-impl Field for Xid {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for Xid {
+    fn encode(&self, out: &mut BytesMut) {
         out.put_u64_le(self.log);
         out.put_u64_le(self.start);
-        self.number.put(out);
+        varint::put(self.number, out);
         out.put_u8(self.count);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let log = input.try_get_u64_le()?;
         let start = input.try_get_u64_le()?;
-        let number = u64::take(input)?;
+        let number = varint::take("number", input)?;
         match input.try_get_u8()? {
             0 => Err(DecodeError::OutOfRange { field: "branches", found: 0 }),
             count => Ok(Self { log, start, number, count, index: 0 }),

@@ -1,9 +1,9 @@
 //! The deduplication table of one range. Times in milliseconds take the place of indexes, so that a
 //! stamp is valid in every range.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::Index;
-use quorate_core::{DecodeError, Wire};
+use quorate_core::{DecodeError, Wire, varint};
 
 use crate::engine::protocol::requests::{Group, Key, Known, Request, Requests};
 
@@ -66,5 +66,26 @@ impl Wire for Table {
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Requests::decode(input).map(Self)
+    }
+}
+
+/// ```text
+/// sender: u128 | number: u64 | oldest: u64 | stamp: u64
+/// ```
+impl Wire for Ticket {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u128_le(self.sender);
+        varint::put(self.number, out);
+        varint::put(self.oldest, out);
+        varint::put(self.stamp, out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            sender: input.try_get_u128_le()?,
+            number: varint::take("number", input)?,
+            oldest: varint::take("oldest", input)?,
+            stamp: varint::take("stamp", input)?,
+        })
     }
 }

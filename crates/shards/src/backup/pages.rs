@@ -15,10 +15,9 @@ use std::time::Duration;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate::ClientError;
 use quorate::internal::take_field;
-use quorate_core::{DecodeError, Timer as _};
+use quorate_core::{DecodeError, Timer as _, Wire, varint};
 
 use super::{Cursor, Record};
-use crate::form::Form;
 use crate::node::Node;
 use crate::page::read_answer;
 use crate::request::{Extent, Read};
@@ -152,62 +151,62 @@ impl LargeKey {
     }
 }
 
-impl Form for PageRequest {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for PageRequest {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Keys { backup } => {
                 out.put_u8(1);
-                backup.write(out);
+                varint::put(*backup, out);
             }
             Self::Piece { backup, view, offset } => {
                 out.put_u8(2);
-                backup.write(out);
-                view.write(out);
-                offset.write(out);
+                varint::put(*backup, out);
+                out.put_u128_le(*view);
+                varint::put(*offset, out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Keys { backup: Form::read(input)? },
+            1 => Self::Keys { backup: varint::take("backup", input)? },
             2 => Self::Piece {
-                backup: Form::read(input)?,
-                view: Form::read(input)?,
-                offset: Form::read(input)?,
+                backup: varint::take("backup", input)?,
+                view: input.try_get_u128_le()?,
+                offset: varint::take("offset", input)?,
             },
             found => return Err(DecodeError::UnknownKind { field: "PageRequest", found }),
         })
     }
 }
 
-impl Form for PageResponse {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for PageResponse {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Keys { records, next } => {
                 out.put_u8(1);
-                records.write(out);
-                next.write(out);
+                records.encode(out);
+                next.encode(out);
             }
             Self::Large { key, view } => {
                 out.put_u8(2);
-                key.write(out);
-                view.write(out);
+                key.encode(out);
+                out.put_u128_le(*view);
             }
             Self::Piece { fields, is_last } => {
                 out.put_u8(3);
-                fields.write(out);
-                is_last.write(out);
+                fields.encode(out);
+                is_last.encode(out);
             }
             Self::Gone => out.put_u8(4),
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Keys { records: Form::read(input)?, next: Form::read(input)? },
-            2 => Self::Large { key: Form::read(input)?, view: Form::read(input)? },
-            3 => Self::Piece { fields: Form::read(input)?, is_last: Form::read(input)? },
+            1 => Self::Keys { records: Wire::decode(input)?, next: Wire::decode(input)? },
+            2 => Self::Large { key: Wire::decode(input)?, view: input.try_get_u128_le()? },
+            3 => Self::Piece { fields: Wire::decode(input)?, is_last: Wire::decode(input)? },
             4 => Self::Gone,
             found => return Err(DecodeError::UnknownKind { field: "PageResponse", found }),
         })

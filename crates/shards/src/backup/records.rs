@@ -14,10 +14,9 @@
 //! nodes, so it suits a cluster of any size.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, varint};
 
 use crate::Layout;
-use crate::form::Form;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Header {
@@ -46,13 +45,13 @@ pub(crate) enum Record {
 
 impl Header {
     pub(crate) fn append_to(&self, out: &mut BytesMut) {
-        self.to_bytes().write(out);
+        self.to_bytes().encode(out);
     }
 }
 
 impl Record {
     pub(crate) fn append_to(&self, out: &mut BytesMut) {
-        self.to_bytes().write(out);
+        self.to_bytes().encode(out);
     }
 
     pub(crate) const fn key(&self) -> &Bytes {
@@ -62,62 +61,62 @@ impl Record {
     }
 }
 
-impl Form for Header {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Header {
+    fn encode(&self, out: &mut BytesMut) {
         out.put_u8(VERSION);
-        self.layout.write(out);
-        self.snapshot.write(out);
+        self.layout.encode(out);
+        self.snapshot.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         match input.try_get_u8()? {
-            VERSION => Ok(Self { layout: Form::read(input)?, snapshot: Form::read(input)? }),
+            VERSION => Ok(Self { layout: Wire::decode(input)?, snapshot: Wire::decode(input)? }),
             found => Err(DecodeError::UnknownKind { field: "version of the backup", found }),
         }
     }
 }
 
-impl Form for Snapshot {
-    fn write(&self, out: &mut BytesMut) {
-        self.at.write(out);
-        self.is_bound.write(out);
+impl Wire for Snapshot {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.at, out);
+        self.is_bound.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { at: Form::read(input)?, is_bound: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { at: varint::take("at", input)?, is_bound: Wire::decode(input)? })
     }
 }
 
-impl Form for Record {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Record {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Cell { key, name, value } => {
                 out.put_u8(1);
-                key.write(out);
-                name.write(out);
-                value.write(out);
+                key.encode(out);
+                name.encode(out);
+                value.encode(out);
             }
             Self::Retract { key } => {
                 out.put_u8(2);
-                key.write(out);
+                key.encode(out);
             }
             Self::Row { key, value } => {
                 out.put_u8(3);
-                key.write(out);
-                value.write(out);
+                key.encode(out);
+                value.encode(out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Cell {
-                key: Form::read(input)?,
-                name: Form::read(input)?,
-                value: Form::read(input)?,
+                key: Wire::decode(input)?,
+                name: Wire::decode(input)?,
+                value: Wire::decode(input)?,
             },
-            2 => Self::Retract { key: Form::read(input)? },
-            3 => Self::Row { key: Form::read(input)?, value: Form::read(input)? },
+            2 => Self::Retract { key: Wire::decode(input)? },
+            3 => Self::Row { key: Wire::decode(input)?, value: Wire::decode(input)? },
             found => return Err(DecodeError::UnknownKind { field: "Record", found }),
         })
     }

@@ -1,11 +1,11 @@
 //! The entries in the logs of the ranges and of the catalog.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, list, varint};
 
-use super::Form;
 use crate::catalog::{Edit, Move};
 use crate::command::{Command, SpanCommand, Write};
+use crate::form::{Varint, take_list};
 
 /// ```text
 /// 1 Writes      time: u64 | writes: Vec<Write>
@@ -18,62 +18,65 @@ use crate::command::{Command, SpanCommand, Write};
 ///
 /// `Check` is written as a `Split` of the epoch 0, with `skip_count` as its key. No range has that
 /// epoch.
-impl Form for Command {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Command {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Writes { time, writes } => {
                 out.put_u8(1);
-                time.write(out);
-                writes.write(out);
+                varint::put(*time, out);
+                list::put(writes, out);
             }
             Self::Split { epoch, key, child } => {
                 out.put_u8(2);
-                epoch.write(out);
-                key.write(out);
-                child.write(out);
+                varint::put(*epoch, out);
+                key.encode(out);
+                varint::put(u64::from(*child), out);
             }
             Self::SplitDone { epoch } => {
                 out.put_u8(3);
-                epoch.write(out);
+                varint::put(*epoch, out);
             }
             Self::Edits { edits } => {
                 out.put_u8(4);
-                edits.write(out);
+                list::put(edits, out);
             }
             Self::Check { skip_count } => {
-                Self::Split { epoch: 0, key: skip_count.to_bytes(), child: 0 }.write(out);
+                Self::Split { epoch: 0, key: Varint(*skip_count).to_bytes(), child: 0 }.encode(out);
             }
             Self::Freeze { epoch, target } => {
                 out.put_u8(5);
-                epoch.write(out);
-                target.write(out);
+                varint::put(*epoch, out);
+                target.encode(out);
             }
             Self::Absorb { requester, piece } => {
                 out.put_u8(6);
-                requester.write(out);
-                piece.write(out);
+                requester.encode(out);
+                piece.encode(out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Writes { time: Form::read(input)?, writes: Form::read(input)? },
+            1 => Self::Writes { time: varint::take("time", input)?, writes: take_list(input)? },
             2 => {
-                let epoch = u64::read(input)?;
-                let key = Bytes::read(input)?;
-                let child = u32::read(input)?;
+                let epoch = varint::take("epoch", input)?;
+                let key = Bytes::decode(input)?;
+                let child = varint::take_as::<u32>("child", input)?;
                 match epoch {
-                    0 => Self::Check { skip_count: Form::from_bytes(key)? },
+                    0 => Self::Check { skip_count: Varint::from_bytes(key)?.0 },
                     _ => Self::Split { epoch, key, child },
                 }
             }
-            3 => Self::SplitDone { epoch: Form::read(input)? },
-            4 => Self::Edits { edits: Form::read(input)? },
-            5 => Self::Freeze { epoch: Form::read(input)?, target: Form::read(input)? },
-            6 => {
-                Self::Absorb { requester: Form::read(input)?, piece: Box::new(Form::read(input)?) }
+            3 => Self::SplitDone { epoch: varint::take("epoch", input)? },
+            4 => Self::Edits { edits: take_list(input)? },
+            5 => {
+                Self::Freeze { epoch: varint::take("epoch", input)?, target: Wire::decode(input)? }
             }
+            6 => Self::Absorb {
+                requester: Wire::decode(input)?,
+                piece: Box::new(Wire::decode(input)?),
+            },
             found => return Err(DecodeError::UnknownKind { field: "Command", found }),
         })
     }
@@ -82,20 +85,20 @@ impl Form for Command {
 /// ```text
 /// requester: Requester | ticket: Ticket | key: Bytes | command: Bytes
 /// ```
-impl Form for Write {
-    fn write(&self, out: &mut BytesMut) {
-        self.requester.write(out);
-        self.ticket.write(out);
-        self.key.write(out);
-        self.command.write(out);
+impl Wire for Write {
+    fn encode(&self, out: &mut BytesMut) {
+        self.requester.encode(out);
+        self.ticket.encode(out);
+        self.key.encode(out);
+        self.command.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            requester: Form::read(input)?,
-            ticket: Form::read(input)?,
-            key: Form::read(input)?,
-            command: Form::read(input)?,
+            requester: Wire::decode(input)?,
+            ticket: Wire::decode(input)?,
+            key: Wire::decode(input)?,
+            command: Wire::decode(input)?,
         })
     }
 }
@@ -105,34 +108,34 @@ impl Form for Write {
 /// 2 Delete         end: Option<Bytes>
 /// 30 Pin           backup: u64 | at: u64 | lease_millis: u64
 /// ```
-impl Form for SpanCommand {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for SpanCommand {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Pin { backup, at, lease_millis } => {
                 out.put_u8(30);
-                backup.write(out);
-                at.write(out);
-                lease_millis.write(out);
+                varint::put(*backup, out);
+                varint::put(*at, out);
+                varint::put(*lease_millis, out);
             }
             Self::RaiseHorizon { horizon } => {
                 out.put_u8(1);
-                horizon.write(out);
+                varint::put(*horizon, out);
             }
             Self::Delete { end } => {
                 out.put_u8(2);
-                end.write(out);
+                end.encode(out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::RaiseHorizon { horizon: Form::read(input)? },
-            2 => Self::Delete { end: Form::read(input)? },
+            1 => Self::RaiseHorizon { horizon: varint::take("horizon", input)? },
+            2 => Self::Delete { end: Wire::decode(input)? },
             30 => Self::Pin {
-                backup: Form::read(input)?,
-                at: Form::read(input)?,
-                lease_millis: Form::read(input)?,
+                backup: varint::take("backup", input)?,
+                at: varint::take("at", input)?,
+                lease_millis: varint::take("lease_millis", input)?,
             },
             found => return Err(DecodeError::UnknownKind { field: "SpanCommand", found }),
         })
@@ -151,78 +154,81 @@ impl Form for SpanCommand {
 ///  9 UseVersion2
 /// 10 Merge         target: MergeTarget | source_epoch: u64
 /// ```
-impl Form for Edit {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Edit {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Add { node, address, former } => {
                 out.put_u8(1);
-                node.write(out);
-                address.write(out);
-                former.write(out);
+                varint::put(u64::from(*node), out);
+                address.encode(out);
+                former.encode(out);
             }
             Self::Leave { node } => {
                 out.put_u8(2);
-                node.write(out);
+                varint::put(u64::from(*node), out);
             }
             Self::Remove { node } => {
                 out.put_u8(3);
-                node.write(out);
+                varint::put(u64::from(*node), out);
             }
             Self::Join { node, number, directory_id, zone } => {
                 out.put_u8(4);
-                node.write(out);
-                number.write(out);
-                directory_id.write(out);
-                zone.write(out);
+                varint::put(u64::from(*node), out);
+                varint::put(u64::from(*number), out);
+                varint::put(*directory_id, out);
+                zone.encode(out);
             }
             Self::Move { step } => {
                 out.put_u8(5);
-                step.write(out);
+                step.encode(out);
             }
             Self::Abort { start, epoch } => {
                 out.put_u8(6);
-                start.write(out);
-                epoch.write(out);
+                start.encode(out);
+                varint::put(*epoch, out);
             }
             Self::Split { epoch, key } => {
                 out.put_u8(7);
-                epoch.write(out);
-                key.write(out);
+                varint::put(*epoch, out);
+                key.encode(out);
             }
             Self::Report { descriptor } => {
                 out.put_u8(8);
-                descriptor.write(out);
+                descriptor.encode(out);
             }
             Self::UseVersion2 => out.put_u8(9),
             Self::Merge { target, source_epoch } => {
                 out.put_u8(10);
-                target.write(out);
-                source_epoch.write(out);
+                target.encode(out);
+                varint::put(*source_epoch, out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Add {
-                node: Form::read(input)?,
-                address: Form::read(input)?,
-                former: Form::read(input)?,
+                node: varint::take_as("node", input)?,
+                address: Wire::decode(input)?,
+                former: Wire::decode(input)?,
             },
-            2 => Self::Leave { node: Form::read(input)? },
-            3 => Self::Remove { node: Form::read(input)? },
+            2 => Self::Leave { node: varint::take_as("node", input)? },
+            3 => Self::Remove { node: varint::take_as("node", input)? },
             4 => Self::Join {
-                node: Form::read(input)?,
-                number: Form::read(input)?,
-                directory_id: Form::read(input)?,
-                zone: Form::read(input)?,
+                node: varint::take_as("node", input)?,
+                number: varint::take_as("number", input)?,
+                directory_id: varint::take("directory_id", input)?,
+                zone: Wire::decode(input)?,
             },
-            5 => Self::Move { step: Form::read(input)? },
-            6 => Self::Abort { start: Form::read(input)?, epoch: Form::read(input)? },
-            7 => Self::Split { epoch: Form::read(input)?, key: Form::read(input)? },
-            8 => Self::Report { descriptor: Form::read(input)? },
+            5 => Self::Move { step: Wire::decode(input)? },
+            6 => Self::Abort { start: Wire::decode(input)?, epoch: varint::take("epoch", input)? },
+            7 => Self::Split { epoch: varint::take("epoch", input)?, key: Wire::decode(input)? },
+            8 => Self::Report { descriptor: Wire::decode(input)? },
             9 => Self::UseVersion2,
-            10 => Self::Merge { target: Form::read(input)?, source_epoch: Form::read(input)? },
+            10 => Self::Merge {
+                target: Wire::decode(input)?,
+                source_epoch: varint::take("source_epoch", input)?,
+            },
             found => return Err(DecodeError::UnknownKind { field: "Edit", found }),
         })
     }
@@ -231,20 +237,20 @@ impl Form for Edit {
 /// ```text
 /// start: Bytes | epoch: u64 | to: u32 | old: Option<ReplicaId>
 /// ```
-impl Form for Move {
-    fn write(&self, out: &mut BytesMut) {
-        self.start.write(out);
-        self.epoch.write(out);
-        self.to.write(out);
-        self.old.write(out);
+impl Wire for Move {
+    fn encode(&self, out: &mut BytesMut) {
+        self.start.encode(out);
+        varint::put(self.epoch, out);
+        varint::put(u64::from(self.to), out);
+        self.old.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            start: Form::read(input)?,
-            epoch: Form::read(input)?,
-            to: Form::read(input)?,
-            old: Form::read(input)?,
+            start: Wire::decode(input)?,
+            epoch: varint::take("epoch", input)?,
+            to: varint::take_as("to", input)?,
+            old: Wire::decode(input)?,
         })
     }
 }

@@ -1,9 +1,9 @@
 //! The vitals of nodes, and the halts of replicas.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, list, varint};
 
-use super::Form;
+use crate::form::{put_varints, take_list, take_varints};
 use crate::halt::{Cause, Consent, Fingerprint, Halt, Position, ReplicaProgress, Skip};
 use crate::vitals::{Condition, Lag, RangeHalt, RangeUsage, Vitals};
 
@@ -12,32 +12,32 @@ use crate::vitals::{Condition, Lag, RangeHalt, RangeUsage, Vitals};
 /// | has_unreadable_states: bool | hears: Vec<u32> | load: u64 | lags: Vec<Lag>
 /// | halts: Vec<RangeHalt> | ranges: Vec<RangeUsage>
 /// ```
-impl Form for Vitals {
-    fn write(&self, out: &mut BytesMut) {
-        self.start.write(out);
-        self.receiver_start.write(out);
-        self.program.write(out);
-        self.condition.write(out);
-        self.has_unreadable_states.write(out);
-        self.hears.write(out);
-        self.load.write(out);
-        self.lags.write(out);
-        self.halts.write(out);
-        self.ranges.write(out);
+impl Wire for Vitals {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.start, out);
+        varint::put(self.receiver_start, out);
+        varint::put(self.program, out);
+        self.condition.encode(out);
+        self.has_unreadable_states.encode(out);
+        put_varints(&self.hears, out);
+        varint::put(self.load, out);
+        list::put(&self.lags, out);
+        list::put(&self.halts, out);
+        list::put(&self.ranges, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            start: Form::read(input)?,
-            receiver_start: Form::read(input)?,
-            program: Form::read(input)?,
-            condition: Form::read(input)?,
-            has_unreadable_states: Form::read(input)?,
-            hears: Form::read(input)?,
-            load: Form::read(input)?,
-            lags: Form::read(input)?,
-            halts: Form::read(input)?,
-            ranges: Form::read(input)?,
+            start: varint::take("start", input)?,
+            receiver_start: varint::take("receiver_start", input)?,
+            program: varint::take("program", input)?,
+            condition: Wire::decode(input)?,
+            has_unreadable_states: Wire::decode(input)?,
+            hears: take_varints(input)?,
+            load: varint::take("load", input)?,
+            lags: take_list(input)?,
+            halts: take_list(input)?,
+            ranges: take_list(input)?,
         })
     }
 }
@@ -47,8 +47,8 @@ impl Form for Vitals {
 /// 2 Stalled
 /// 3 Stopping
 /// ```
-impl Form for Condition {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Condition {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Working => out.put_u8(1),
             Self::Stalled => out.put_u8(2),
@@ -56,7 +56,7 @@ impl Form for Condition {
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Working,
             2 => Self::Stalled,
@@ -69,48 +69,48 @@ impl Form for Condition {
 /// ```text
 /// replica: ReplicaId | entries: u64
 /// ```
-impl Form for Lag {
-    fn write(&self, out: &mut BytesMut) {
-        self.replica.write(out);
-        self.entries.write(out);
+impl Wire for Lag {
+    fn encode(&self, out: &mut BytesMut) {
+        self.replica.encode(out);
+        varint::put(self.entries, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { replica: Form::read(input)?, entries: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { replica: Wire::decode(input)?, entries: varint::take("entries", input)? })
     }
 }
 
 /// ```text
 /// range: u32 | halt: Halt
 /// ```
-impl Form for RangeHalt {
-    fn write(&self, out: &mut BytesMut) {
-        self.range.write(out);
-        self.halt.write(out);
+impl Wire for RangeHalt {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.range), out);
+        self.halt.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { range: Form::read(input)?, halt: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { range: varint::take_as("range", input)?, halt: Wire::decode(input)? })
     }
 }
 
 /// ```text
 /// range: u32 | epoch: u64 | bytes: u64 | load: u64
 /// ```
-impl Form for RangeUsage {
-    fn write(&self, out: &mut BytesMut) {
-        self.range.write(out);
-        self.epoch.write(out);
-        self.bytes.write(out);
-        self.load.write(out);
+impl Wire for RangeUsage {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.range), out);
+        varint::put(self.epoch, out);
+        varint::put(self.bytes, out);
+        varint::put(self.load, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            range: Form::read(input)?,
-            epoch: Form::read(input)?,
-            bytes: Form::read(input)?,
-            load: Form::read(input)?,
+            range: varint::take_as("range", input)?,
+            epoch: varint::take("epoch", input)?,
+            bytes: varint::take("bytes", input)?,
+            load: varint::take("load", input)?,
         })
     }
 }
@@ -119,24 +119,24 @@ impl Form for RangeUsage {
 /// at: Position | key: Bytes | cause: Cause | message: String | is_unanswered: bool
 /// | consent: Option<Consent>
 /// ```
-impl Form for Halt {
-    fn write(&self, out: &mut BytesMut) {
-        self.at.write(out);
-        self.key.write(out);
-        self.cause.write(out);
-        self.message.write(out);
-        self.is_unanswered.write(out);
-        self.consent.write(out);
+impl Wire for Halt {
+    fn encode(&self, out: &mut BytesMut) {
+        self.at.encode(out);
+        self.key.encode(out);
+        self.cause.encode(out);
+        self.message.encode(out);
+        self.is_unanswered.encode(out);
+        self.consent.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            at: Form::read(input)?,
-            key: Form::read(input)?,
-            cause: Form::read(input)?,
-            message: Form::read(input)?,
-            is_unanswered: Form::read(input)?,
-            consent: Form::read(input)?,
+            at: Wire::decode(input)?,
+            key: Wire::decode(input)?,
+            cause: Wire::decode(input)?,
+            message: Wire::decode(input)?,
+            is_unanswered: Wire::decode(input)?,
+            consent: Wire::decode(input)?,
         })
     }
 }
@@ -144,14 +144,14 @@ impl Form for Halt {
 /// ```text
 /// index: Index | write: u32
 /// ```
-impl Form for Position {
-    fn write(&self, out: &mut BytesMut) {
-        self.index.write(out);
-        self.write.write(out);
+impl Wire for Position {
+    fn encode(&self, out: &mut BytesMut) {
+        self.index.encode(out);
+        varint::put(u64::from(self.write), out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { index: Form::read(input)?, write: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { index: Wire::decode(input)?, write: varint::take_as("write", input)? })
     }
 }
 
@@ -162,8 +162,8 @@ impl Form for Position {
 /// 4 Hang
 /// 5 Diverged
 /// ```
-impl Form for Cause {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Cause {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Panic => out.put_u8(1),
             Self::UnreadableCommand => out.put_u8(2),
@@ -173,7 +173,7 @@ impl Form for Cause {
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Panic,
             2 => Self::UnreadableCommand,
@@ -189,15 +189,15 @@ impl Form for Cause {
 /// 1 Automatic
 /// 2 Operator
 /// ```
-impl Form for Consent {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Consent {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Automatic => out.put_u8(1),
             Self::Operator => out.put_u8(2),
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Automatic,
             2 => Self::Operator,
@@ -209,28 +209,28 @@ impl Form for Consent {
 /// ```text
 /// at: Position | is_refusal: bool
 /// ```
-impl Form for Skip {
-    fn write(&self, out: &mut BytesMut) {
-        self.at.write(out);
-        self.is_refusal.write(out);
+impl Wire for Skip {
+    fn encode(&self, out: &mut BytesMut) {
+        self.at.encode(out);
+        self.is_refusal.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { at: Form::read(input)?, is_refusal: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { at: Wire::decode(input)?, is_refusal: Wire::decode(input)? })
     }
 }
 
 /// ```text
 /// index: Index | hash: u64
 /// ```
-impl Form for Fingerprint {
-    fn write(&self, out: &mut BytesMut) {
-        self.index.write(out);
-        self.hash.write(out);
+impl Wire for Fingerprint {
+    fn encode(&self, out: &mut BytesMut) {
+        self.index.encode(out);
+        varint::put(self.hash, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { index: Form::read(input)?, hash: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { index: Wire::decode(input)?, hash: varint::take("hash", input)? })
     }
 }
 
@@ -238,26 +238,26 @@ impl Form for Fingerprint {
 /// program: u64 | next: Position | consent: Option<Consent> | has_diverged: bool
 /// | skips: Vec<Skip> | skip_count: u64 | fingerprint: Option<Fingerprint>
 /// ```
-impl Form for ReplicaProgress {
-    fn write(&self, out: &mut BytesMut) {
-        self.program.write(out);
-        self.next.write(out);
-        self.consent.write(out);
-        self.has_diverged.write(out);
-        self.skips.write(out);
-        self.skip_count.write(out);
-        self.fingerprint.write(out);
+impl Wire for ReplicaProgress {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.program, out);
+        self.next.encode(out);
+        self.consent.encode(out);
+        self.has_diverged.encode(out);
+        list::put(&self.skips, out);
+        varint::put(self.skip_count, out);
+        self.fingerprint.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            program: Form::read(input)?,
-            next: Form::read(input)?,
-            consent: Form::read(input)?,
-            has_diverged: Form::read(input)?,
-            skips: Form::read(input)?,
-            skip_count: Form::read(input)?,
-            fingerprint: Form::read(input)?,
+            program: varint::take("program", input)?,
+            next: Wire::decode(input)?,
+            consent: Wire::decode(input)?,
+            has_diverged: Wire::decode(input)?,
+            skips: take_list(input)?,
+            skip_count: varint::take("skip_count", input)?,
+            fingerprint: Wire::decode(input)?,
         })
     }
 }

@@ -1,34 +1,34 @@
 //! The chunks and the states of a merge.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, list, varint};
 
-use super::Form;
+use crate::form::take_list;
 use crate::merge::{Cursor, MergePiece, MergeState, MergeTarget, Rest};
 
 /// ```text
 /// 1 Frozen      target: MergeTarget
 /// 2 Absorbing   end: Option<Bytes> | next: Cursor
 /// ```
-impl Form for MergeState {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for MergeState {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Frozen { target } => {
                 out.put_u8(1);
-                target.write(out);
+                target.encode(out);
             }
             Self::Absorbing { end, next } => {
                 out.put_u8(2);
-                end.write(out);
-                next.write(out);
+                end.encode(out);
+                next.encode(out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Frozen { target: Form::read(input)? },
-            2 => Self::Absorbing { end: Form::read(input)?, next: Form::read(input)? },
+            1 => Self::Frozen { target: Wire::decode(input)? },
+            2 => Self::Absorbing { end: Wire::decode(input)?, next: Wire::decode(input)? },
             found => return Err(DecodeError::UnknownKind { field: "MergeState", found }),
         })
     }
@@ -37,28 +37,28 @@ impl Form for MergeState {
 /// ```text
 /// start: Bytes | epoch: u64
 /// ```
-impl Form for MergeTarget {
-    fn write(&self, out: &mut BytesMut) {
-        self.start.write(out);
-        self.epoch.write(out);
+impl Wire for MergeTarget {
+    fn encode(&self, out: &mut BytesMut) {
+        self.start.encode(out);
+        varint::put(self.epoch, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { start: Form::read(input)?, epoch: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { start: Wire::decode(input)?, epoch: varint::take("epoch", input)? })
     }
 }
 
 /// ```text
 /// key: Bytes | offset: u64
 /// ```
-impl Form for Cursor {
-    fn write(&self, out: &mut BytesMut) {
-        self.key.write(out);
-        self.offset.write(out);
+impl Wire for Cursor {
+    fn encode(&self, out: &mut BytesMut) {
+        self.key.encode(out);
+        varint::put(self.offset, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { key: Form::read(input)?, offset: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { key: Wire::decode(input)?, offset: varint::take("offset", input)? })
     }
 }
 
@@ -66,22 +66,22 @@ impl Form for Cursor {
 /// target: MergeTarget | source: Descriptor | first: Cursor | pairs: Vec<(Bytes, Bytes)>
 /// | rest: Rest
 /// ```
-impl Form for MergePiece {
-    fn write(&self, out: &mut BytesMut) {
-        self.target.write(out);
-        self.source.write(out);
-        self.first.write(out);
-        self.pairs.write(out);
-        self.rest.write(out);
+impl Wire for MergePiece {
+    fn encode(&self, out: &mut BytesMut) {
+        self.target.encode(out);
+        self.source.encode(out);
+        self.first.encode(out);
+        list::put(&self.pairs, out);
+        self.rest.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            target: Form::read(input)?,
-            source: Form::read(input)?,
-            first: Form::read(input)?,
-            pairs: Form::read(input)?,
-            rest: Form::read(input)?,
+            target: Wire::decode(input)?,
+            source: Wire::decode(input)?,
+            first: Wire::decode(input)?,
+            pairs: take_list(input)?,
+            rest: Wire::decode(input)?,
         })
     }
 }
@@ -90,29 +90,29 @@ impl Form for MergePiece {
 /// 1 More   next: Cursor
 /// 2 End    time: u64 | horizon: u64 | table: Table
 /// ```
-impl Form for Rest {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Rest {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::More { next } => {
                 out.put_u8(1);
-                next.write(out);
+                next.encode(out);
             }
             Self::End { time, horizon, table } => {
                 out.put_u8(2);
-                time.write(out);
-                horizon.write(out);
-                table.write(out);
+                varint::put(*time, out);
+                varint::put(*horizon, out);
+                table.encode(out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::More { next: Form::read(input)? },
+            1 => Self::More { next: Wire::decode(input)? },
             2 => Self::End {
-                time: Form::read(input)?,
-                horizon: Form::read(input)?,
-                table: Form::read(input)?,
+                time: varint::take("time", input)?,
+                horizon: varint::take("horizon", input)?,
+                table: Wire::decode(input)?,
             },
             found => return Err(DecodeError::UnknownKind { field: "Rest", found }),
         })

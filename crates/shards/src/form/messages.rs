@@ -1,32 +1,32 @@
 //! The frames between nodes.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, list, varint};
 
-use super::Form;
+use crate::form::{Varint, put_varints, take_list, take_optional_varint, take_varints};
 use crate::message::{Body, Hello, Message, Note, Order};
 
 /// ```text
 /// body: Body | cluster: u64 | number: u32 | time: u64 | leads: u32 | program: u64
 /// ```
-impl Form for Message {
-    fn write(&self, out: &mut BytesMut) {
-        self.body.write(out);
-        self.cluster.write(out);
-        self.number.write(out);
-        self.time.write(out);
-        self.leads.write(out);
-        self.program.write(out);
+impl Wire for Message {
+    fn encode(&self, out: &mut BytesMut) {
+        self.body.encode(out);
+        varint::put(self.cluster, out);
+        varint::put(u64::from(self.number), out);
+        varint::put(self.time, out);
+        varint::put(u64::from(self.leads), out);
+        varint::put(self.program, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            body: Body::read(input)?,
-            cluster: u64::read(input)?,
-            number: u32::read(input)?,
-            time: u64::read(input)?,
-            leads: u32::read(input)?,
-            program: u64::read(input)?,
+            body: Body::decode(input)?,
+            cluster: varint::take("cluster", input)?,
+            number: varint::take_as::<u32>("number", input)?,
+            time: varint::take("time", input)?,
+            leads: varint::take_as::<u32>("leads", input)?,
+            program: varint::take("program", input)?,
         })
     }
 }
@@ -36,29 +36,29 @@ impl Form for Message {
 /// 2 Notes    notes: Vec<Note>
 /// 30 Recovery   message: RecoveryMessage
 /// ```
-impl Form for Body {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Body {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Groups { message } => {
                 out.put_u8(1);
-                message.write(out);
+                message.encode(out);
             }
             Self::Recovery { message } => {
                 out.put_u8(30);
-                message.write(out);
+                message.encode(out);
             }
             Self::Notes { notes } => {
                 out.put_u8(2);
-                notes.write(out);
+                list::put(notes, out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Groups { message: Form::read(input)? },
-            2 => Self::Notes { notes: Form::read(input)? },
-            30 => Self::Recovery { message: Form::read(input)? },
+            1 => Self::Groups { message: Wire::decode(input)? },
+            2 => Self::Notes { notes: take_list(input)? },
+            30 => Self::Recovery { message: Wire::decode(input)? },
             found => return Err(DecodeError::UnknownKind { field: "Body", found }),
         })
     }
@@ -83,144 +83,150 @@ impl Form for Body {
 /// 16 Progress     from: u32 | to: u32 | wants_reply: bool | progress: ReplicaProgress
 /// 17 Skip         to: u32 | at: Position
 /// ```
-impl Form for Note {
+impl Wire for Note {
     #[expect(clippy::too_many_lines, reason = "one arm for each kind, as in the table above")]
-    fn write(&self, out: &mut BytesMut) {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Hello { hello } => {
                 out.put_u8(1);
-                hello.write(out);
+                hello.encode(out);
             }
             Self::Invite { number, layout } => {
                 out.put_u8(2);
-                number.write(out);
-                layout.write(out);
+                varint::put(u64::from(*number), out);
+                layout.encode(out);
             }
             Self::Welcome { identity } => {
                 out.put_u8(3);
-                identity.write(out);
+                identity.encode(out);
             }
             Self::Dismiss { number, is_removed } => {
                 out.put_u8(4);
-                number.write(out);
-                is_removed.write(out);
+                varint::put(u64::from(*number), out);
+                is_removed.encode(out);
             }
             Self::Request { id, key, request } => {
                 out.put_u8(5);
-                id.write(out);
-                key.write(out);
-                request.write(out);
+                varint::put(*id, out);
+                key.encode(out);
+                request.encode(out);
             }
             Self::Response { id, outcome } => {
                 out.put_u8(6);
-                id.write(out);
-                outcome.write(out);
+                varint::put(*id, out);
+                outcome.encode(out);
             }
             Self::FindRoute { key } => {
                 out.put_u8(7);
-                key.write(out);
+                key.encode(out);
             }
             Self::Route { descriptor, is_leader } => {
                 out.put_u8(8);
-                descriptor.write(out);
-                is_leader.write(out);
+                descriptor.encode(out);
+                is_leader.encode(out);
             }
             Self::Propose { edit } => {
                 out.put_u8(9);
-                edit.write(out);
+                edit.encode(out);
             }
             Self::Order { start, order } => {
                 out.put_u8(10);
-                start.write(out);
-                order.write(out);
+                start.encode(out);
+                order.encode(out);
             }
             Self::Copy { from, to, message } => {
                 out.put_u8(11);
-                from.write(out);
-                to.write(out);
-                message.write(out);
+                varint::put(u64::from(*from), out);
+                varint::put(u64::from(*to), out);
+                message.encode(out);
             }
             Self::Vitals { vitals } => {
                 out.put_u8(12);
-                vitals.write(out);
+                vitals.encode(out);
             }
             Self::Forward { from, to, notes } => {
                 out.put_u8(13);
-                from.write(out);
-                to.write(out);
-                notes.write(out);
+                varint::put(u64::from(*from), out);
+                varint::put(u64::from(*to), out);
+                notes.encode(out);
             }
             Self::Trial { id, key, command } => {
                 out.put_u8(14);
-                id.write(out);
-                key.write(out);
-                command.write(out);
+                varint::put(*id, out);
+                key.encode(out);
+                command.encode(out);
             }
             Self::TrialReply { id, program, result } => {
                 out.put_u8(15);
-                id.write(out);
-                program.write(out);
-                result.write(out);
+                varint::put(*id, out);
+                varint::put(*program, out);
+                result.encode(out);
             }
             Self::Progress { from, to, wants_reply, progress } => {
                 out.put_u8(16);
-                from.write(out);
-                to.write(out);
-                wants_reply.write(out);
-                progress.write(out);
+                varint::put(u64::from(*from), out);
+                varint::put(u64::from(*to), out);
+                wants_reply.encode(out);
+                progress.encode(out);
             }
             Self::Skip { to, at } => {
                 out.put_u8(17);
-                to.write(out);
-                at.write(out);
+                varint::put(u64::from(*to), out);
+                at.encode(out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Hello { hello: Form::read(input)? },
-            2 => Self::Invite { number: Form::read(input)?, layout: Form::read(input)? },
-            3 => Self::Welcome { identity: Form::read(input)? },
-            4 => Self::Dismiss { number: Form::read(input)?, is_removed: Form::read(input)? },
+            1 => Self::Hello { hello: Wire::decode(input)? },
+            2 => Self::Invite {
+                number: varint::take_as("number", input)?,
+                layout: Wire::decode(input)?,
+            },
+            3 => Self::Welcome { identity: Wire::decode(input)? },
+            4 => Self::Dismiss {
+                number: varint::take_as("number", input)?,
+                is_removed: Wire::decode(input)?,
+            },
             5 => Self::Request {
-                id: Form::read(input)?,
-                key: Form::read(input)?,
-                request: Form::read(input)?,
+                id: varint::take("id", input)?,
+                key: Wire::decode(input)?,
+                request: Wire::decode(input)?,
             },
-            6 => Self::Response { id: Form::read(input)?, outcome: Form::read(input)? },
-            7 => Self::FindRoute { key: Form::read(input)? },
-            8 => Self::Route { descriptor: Form::read(input)?, is_leader: Form::read(input)? },
-            9 => Self::Propose { edit: Form::read(input)? },
-            10 => Self::Order { start: Form::read(input)?, order: Form::read(input)? },
+            6 => Self::Response { id: varint::take("id", input)?, outcome: Wire::decode(input)? },
+            7 => Self::FindRoute { key: Wire::decode(input)? },
+            8 => Self::Route { descriptor: Wire::decode(input)?, is_leader: Wire::decode(input)? },
+            9 => Self::Propose { edit: Wire::decode(input)? },
+            10 => Self::Order { start: Wire::decode(input)?, order: Wire::decode(input)? },
             11 => Self::Copy {
-                from: Form::read(input)?,
-                to: Form::read(input)?,
-                message: Form::read(input)?,
+                from: varint::take_as("from", input)?,
+                to: varint::take_as("to", input)?,
+                message: Wire::decode(input)?,
             },
-            12 => Self::Vitals { vitals: Box::new(Form::read(input)?) },
+            12 => Self::Vitals { vitals: Box::new(Wire::decode(input)?) },
             13 => Self::Forward {
-                from: Form::read(input)?,
-                to: Form::read(input)?,
-                notes: Form::read(input)?,
+                from: varint::take_as("from", input)?,
+                to: varint::take_as("to", input)?,
+                notes: Wire::decode(input)?,
             },
             14 => Self::Trial {
-                id: Form::read(input)?,
-                key: Form::read(input)?,
-                command: Form::read(input)?,
+                id: varint::take("id", input)?,
+                key: Wire::decode(input)?,
+                command: Wire::decode(input)?,
             },
             15 => Self::TrialReply {
-                id: Form::read(input)?,
-                program: Form::read(input)?,
-                result: Form::read(input)?,
+                id: varint::take("id", input)?,
+                program: varint::take("program", input)?,
+                result: Wire::decode(input)?,
             },
             16 => Self::Progress {
-                from: Form::read(input)?,
-                to: Form::read(input)?,
-                wants_reply: Form::read(input)?,
-                progress: Form::read(input)?,
+                from: varint::take_as("from", input)?,
+                to: varint::take_as("to", input)?,
+                wants_reply: Wire::decode(input)?,
+                progress: Wire::decode(input)?,
             },
-            17 => Self::Skip { to: Form::read(input)?, at: Form::read(input)? },
+            17 => Self::Skip { to: varint::take_as("to", input)?, at: Wire::decode(input)? },
             found => return Err(DecodeError::UnknownKind { field: "Note", found }),
         })
     }
@@ -230,24 +236,24 @@ impl Form for Note {
 /// directory_id: u64 | layout: Layout | zone: Option<String> | founders: Vec<u32>
 /// | lowest_directory_id: Option<u64> | invited: Option<u32>
 /// ```
-impl Form for Hello {
-    fn write(&self, out: &mut BytesMut) {
-        self.directory_id.write(out);
-        self.layout.write(out);
-        self.zone.write(out);
-        self.founders.write(out);
-        self.lowest_directory_id.write(out);
-        self.invited.write(out);
+impl Wire for Hello {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.directory_id, out);
+        self.layout.encode(out);
+        self.zone.encode(out);
+        put_varints(&self.founders, out);
+        self.lowest_directory_id.map(Varint).encode(out);
+        self.invited.map(Varint).encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            directory_id: Form::read(input)?,
-            layout: Form::read(input)?,
-            zone: Form::read(input)?,
-            founders: Form::read(input)?,
-            lowest_directory_id: Form::read(input)?,
-            invited: Form::read(input)?,
+            directory_id: varint::take("directory_id", input)?,
+            layout: Wire::decode(input)?,
+            zone: Wire::decode(input)?,
+            founders: take_varints(input)?,
+            lowest_directory_id: take_optional_varint("lowest_directory_id", input)?,
+            invited: take_optional_varint("invited", input)?,
         })
     }
 }
@@ -255,13 +261,13 @@ impl Form for Hello {
 /// ```text
 /// epoch: u64 | operation: Operation
 /// ```
-impl Form for Order {
-    fn write(&self, out: &mut BytesMut) {
-        self.epoch.write(out);
-        self.operation.write(out);
+impl Wire for Order {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.epoch, out);
+        self.operation.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { epoch: Form::read(input)?, operation: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { epoch: varint::take("epoch", input)?, operation: Wire::decode(input)? })
     }
 }

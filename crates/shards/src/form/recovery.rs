@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, list, varint};
 
-use super::Form;
+use crate::catalog::Member;
+use crate::form::{ITEMS_MAX, Varint, put_varints, take_list, take_optional_varint, take_varints};
 use crate::recovery::{
     Assignment, Condition, Inventory, NewRange, Progress, RecoveryMessage, RecoveryPlan, Survivor,
 };
@@ -18,51 +19,51 @@ use crate::recovery::{
 /// 5 Install     assignment: Assignment
 /// 6 Fenced      generation: u32
 /// ```
-impl Form for RecoveryMessage {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for RecoveryMessage {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Survey { round } => {
                 out.put_u8(1);
-                round.write(out);
+                varint::put(*round, out);
             }
             Self::Freeze { generation, replay, skip } => {
                 out.put_u8(2);
-                generation.write(out);
-                replay.write(out);
-                skip.write(out);
+                varint::put(u64::from(*generation), out);
+                put_varints(replay, out);
+                put_varints(skip, out);
             }
             Self::Inventory { round, inventory } => {
                 out.put_u8(3);
-                round.write(out);
-                inventory.write(out);
+                varint::put(*round, out);
+                inventory.encode(out);
             }
             Self::Fetch => out.put_u8(4),
             Self::Install { assignment } => {
                 out.put_u8(5);
-                assignment.write(out);
+                assignment.encode(out);
             }
             Self::Fenced { generation } => {
                 out.put_u8(6);
-                generation.write(out);
+                varint::put(u64::from(*generation), out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Survey { round: Form::read(input)? },
+            1 => Self::Survey { round: varint::take("round", input)? },
             2 => Self::Freeze {
-                generation: Form::read(input)?,
-                replay: Form::read(input)?,
-                skip: Form::read(input)?,
+                generation: varint::take_as("generation", input)?,
+                replay: take_varints(input)?,
+                skip: take_varints(input)?,
             },
             3 => Self::Inventory {
-                round: Form::read(input)?,
-                inventory: Box::new(Form::read(input)?),
+                round: varint::take("round", input)?,
+                inventory: Box::new(Wire::decode(input)?),
             },
             4 => Self::Fetch,
-            5 => Self::Install { assignment: Arc::new(Form::read(input)?) },
-            6 => Self::Fenced { generation: Form::read(input)? },
+            5 => Self::Install { assignment: Arc::new(Wire::decode(input)?) },
+            6 => Self::Fenced { generation: varint::take_as("generation", input)? },
             found => return Err(DecodeError::UnknownKind { field: "RecoveryMessage", found }),
         })
     }
@@ -73,29 +74,29 @@ impl Form for RecoveryMessage {
 /// 2 Installing   assignment: Assignment
 /// 3 Installed    assignment: Assignment
 /// ```
-impl Form for Progress {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Progress {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Frozen { generation } => {
                 out.put_u8(1);
-                generation.write(out);
+                varint::put(u64::from(*generation), out);
             }
             Self::Installing { assignment } => {
                 out.put_u8(2);
-                assignment.write(out);
+                assignment.encode(out);
             }
             Self::Installed { assignment } => {
                 out.put_u8(3);
-                assignment.write(out);
+                assignment.encode(out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Frozen { generation: Form::read(input)? },
-            2 => Self::Installing { assignment: Arc::new(Form::read(input)?) },
-            3 => Self::Installed { assignment: Arc::new(Form::read(input)?) },
+            1 => Self::Frozen { generation: varint::take_as("generation", input)? },
+            2 => Self::Installing { assignment: Arc::new(Wire::decode(input)?) },
+            3 => Self::Installed { assignment: Arc::new(Wire::decode(input)?) },
             found => return Err(DecodeError::UnknownKind { field: "Progress", found }),
         })
     }
@@ -105,26 +106,26 @@ impl Form for Progress {
 /// own: Member | frozen_for: Option<u32> | is_active: bool | last_number: u32
 /// | members: Vec<(u32, Member)> | catalog: Survivor | replicas: Vec<Survivor>
 /// ```
-impl Form for Inventory {
-    fn write(&self, out: &mut BytesMut) {
-        self.own.write(out);
-        self.frozen_for.write(out);
-        self.is_active.write(out);
-        self.last_number.write(out);
-        self.members.write(out);
-        self.catalog.write(out);
-        self.replicas.write(out);
+impl Wire for Inventory {
+    fn encode(&self, out: &mut BytesMut) {
+        self.own.encode(out);
+        self.frozen_for.map(Varint).encode(out);
+        self.is_active.encode(out);
+        varint::put(u64::from(self.last_number), out);
+        put_members(&self.members, out);
+        self.catalog.encode(out);
+        list::put(&self.replicas, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            own: Form::read(input)?,
-            frozen_for: Form::read(input)?,
-            is_active: Form::read(input)?,
-            last_number: Form::read(input)?,
-            members: Form::read(input)?,
-            catalog: Form::read(input)?,
-            replicas: Form::read(input)?,
+            own: Wire::decode(input)?,
+            frozen_for: take_optional_varint("frozen_for", input)?,
+            is_active: Wire::decode(input)?,
+            last_number: varint::take_as("last_number", input)?,
+            members: list::take(ITEMS_MAX, input, take_member)?,
+            catalog: Wire::decode(input)?,
+            replicas: take_list(input)?,
         })
     }
 }
@@ -134,30 +135,33 @@ impl Form for Inventory {
 /// | is_replayed: bool | is_in_doubt: bool | is_halted: bool | skip_count: u64
 /// | merge_epoch: Option<u64>
 /// ```
-impl Form for Survivor {
-    fn write(&self, out: &mut BytesMut) {
-        self.number.write(out);
-        self.descriptor.write(out);
-        self.last.write(out);
-        self.voter_sets.write(out);
-        self.is_replayed.write(out);
-        self.is_in_doubt.write(out);
-        self.is_halted.write(out);
-        self.skip_count.write(out);
-        self.merge_epoch.write(out);
+impl Wire for Survivor {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.number), out);
+        self.descriptor.encode(out);
+        self.last.encode(out);
+        varint::put(self.voter_sets.len() as u64, out);
+        for voters in &self.voter_sets {
+            list::put(voters, out);
+        }
+        self.is_replayed.encode(out);
+        self.is_in_doubt.encode(out);
+        self.is_halted.encode(out);
+        varint::put(self.skip_count, out);
+        self.merge_epoch.map(Varint).encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            number: Form::read(input)?,
-            descriptor: Form::read(input)?,
-            last: Form::read(input)?,
-            voter_sets: Form::read(input)?,
-            is_replayed: Form::read(input)?,
-            is_in_doubt: Form::read(input)?,
-            is_halted: Form::read(input)?,
-            skip_count: Form::read(input)?,
-            merge_epoch: Form::read(input)?,
+            number: varint::take_as("number", input)?,
+            descriptor: Wire::decode(input)?,
+            last: Wire::decode(input)?,
+            voter_sets: list::take(ITEMS_MAX, input, take_list)?,
+            is_replayed: Wire::decode(input)?,
+            is_in_doubt: Wire::decode(input)?,
+            is_halted: Wire::decode(input)?,
+            skip_count: varint::take("skip_count", input)?,
+            merge_epoch: take_optional_varint("merge_epoch", input)?,
         })
     }
 }
@@ -166,22 +170,22 @@ impl Form for Survivor {
 /// generation: u32 | epoch: u64 | millis: u64 | members: Vec<(u32, Member)>
 /// | ranges: Vec<NewRange>
 /// ```
-impl Form for Assignment {
-    fn write(&self, out: &mut BytesMut) {
-        self.generation.write(out);
-        self.epoch.write(out);
-        self.millis.write(out);
-        self.members.write(out);
-        self.ranges.write(out);
+impl Wire for Assignment {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.generation), out);
+        varint::put(self.epoch, out);
+        varint::put(self.millis, out);
+        put_members(&self.members, out);
+        list::put(&self.ranges, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            generation: Form::read(input)?,
-            epoch: Form::read(input)?,
-            millis: Form::read(input)?,
-            members: Form::read(input)?,
-            ranges: Form::read(input)?,
+            generation: varint::take_as("generation", input)?,
+            epoch: varint::take("epoch", input)?,
+            millis: varint::take("millis", input)?,
+            members: list::take(ITEMS_MAX, input, take_member)?,
+            ranges: take_list(input)?,
         })
     }
 }
@@ -189,18 +193,18 @@ impl Form for Assignment {
 /// ```text
 /// keys: KeyRange | sources: Vec<ReplicaId> | may_lose_writes: bool
 /// ```
-impl Form for NewRange {
-    fn write(&self, out: &mut BytesMut) {
-        self.keys.write(out);
-        self.sources.write(out);
-        self.may_lose_writes.write(out);
+impl Wire for NewRange {
+    fn encode(&self, out: &mut BytesMut) {
+        self.keys.encode(out);
+        list::put(&self.sources, out);
+        self.may_lose_writes.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            keys: Form::read(input)?,
-            sources: Form::read(input)?,
-            may_lose_writes: Form::read(input)?,
+            keys: Wire::decode(input)?,
+            sources: take_list(input)?,
+            may_lose_writes: Wire::decode(input)?,
         })
     }
 }
@@ -209,28 +213,28 @@ impl Form for NewRange {
 /// survivors: Vec<NodeId> | lost_nodes: Vec<NodeId> | keys_at_risk: Vec<KeyRange>
 /// | lost_keys: Vec<KeyRange> | code: u64 | generation: u32 | condition: Condition | layout: Layout
 /// ```
-impl Form for RecoveryPlan {
-    fn write(&self, out: &mut BytesMut) {
-        self.survivors.write(out);
-        self.lost_nodes.write(out);
-        self.keys_at_risk.write(out);
-        self.lost_keys.write(out);
-        self.code.write(out);
-        self.generation.write(out);
-        self.condition.write(out);
-        self.layout.write(out);
+impl Wire for RecoveryPlan {
+    fn encode(&self, out: &mut BytesMut) {
+        list::put(&self.survivors, out);
+        list::put(&self.lost_nodes, out);
+        list::put(&self.keys_at_risk, out);
+        list::put(&self.lost_keys, out);
+        varint::put(self.code, out);
+        varint::put(u64::from(self.generation), out);
+        self.condition.encode(out);
+        self.layout.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            survivors: Form::read(input)?,
-            lost_nodes: Form::read(input)?,
-            keys_at_risk: Form::read(input)?,
-            lost_keys: Form::read(input)?,
-            code: Form::read(input)?,
-            generation: Form::read(input)?,
-            condition: Form::read(input)?,
-            layout: Form::read(input)?,
+            survivors: take_list(input)?,
+            lost_nodes: take_list(input)?,
+            keys_at_risk: take_list(input)?,
+            lost_keys: take_list(input)?,
+            code: varint::take("code", input)?,
+            generation: varint::take_as("generation", input)?,
+            condition: Wire::decode(input)?,
+            layout: Wire::decode(input)?,
         })
     }
 }
@@ -241,8 +245,8 @@ impl Form for RecoveryPlan {
 /// 3 Recovering
 /// 4 Interrupted
 /// ```
-impl Form for Condition {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Condition {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Working => out.put_u8(1),
             Self::NoQuorum => out.put_u8(2),
@@ -251,7 +255,7 @@ impl Form for Condition {
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Working,
             2 => Self::NoQuorum,
@@ -260,4 +264,16 @@ impl Form for Condition {
             found => return Err(DecodeError::UnknownKind { field: "Condition", found }),
         })
     }
+}
+
+fn put_members(members: &[(u32, Member)], out: &mut BytesMut) {
+    varint::put(members.len() as u64, out);
+    for (node, member) in members {
+        varint::put(u64::from(*node), out);
+        member.encode(out);
+    }
+}
+
+fn take_member(input: &mut Bytes) -> Result<(u32, Member), DecodeError> {
+    Ok((varint::take_as("node", input)?, Wire::decode(input)?))
 }

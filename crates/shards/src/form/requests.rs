@@ -1,41 +1,41 @@
 //! The requests of nodes and clients, and their answers.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, list, varint};
 
-use super::Form;
+use crate::form::{Varint, take_list, take_optional_varint};
 use crate::request::{Extent, Outcome, Read, Request, Requester};
-use crate::{HaltedReplica, NodeId, Page, RangeId, RangeInfo, RangeStatus};
+use crate::{HaltedReplica, Page, RangeInfo, RangeStatus};
 
 /// ```text
 /// 1 Write    ticket: Ticket | command: Bytes
 /// 2 Read     read: Read
 /// 3 Absorb   piece: Box<MergePiece>
 /// ```
-impl Form for Request {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Request {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Write { ticket, command } => {
                 out.put_u8(1);
-                ticket.write(out);
-                command.write(out);
+                ticket.encode(out);
+                command.encode(out);
             }
             Self::Read { read } => {
                 out.put_u8(2);
-                read.write(out);
+                read.encode(out);
             }
             Self::Absorb { piece } => {
                 out.put_u8(3);
-                piece.write(out);
+                piece.encode(out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Write { ticket: Form::read(input)?, command: Form::read(input)? },
-            2 => Self::Read { read: Form::read(input)? },
-            3 => Self::Absorb { piece: Box::new(Form::read(input)?) },
+            1 => Self::Write { ticket: Wire::decode(input)?, command: Wire::decode(input)? },
+            2 => Self::Read { read: Wire::decode(input)? },
+            3 => Self::Absorb { piece: Box::new(Wire::decode(input)?) },
             found => return Err(DecodeError::UnknownKind { field: "Request", found }),
         })
     }
@@ -44,15 +44,19 @@ impl Form for Request {
 /// ```text
 /// name: String | query: Bytes | extent: Extent
 /// ```
-impl Form for Read {
-    fn write(&self, out: &mut BytesMut) {
-        self.name.write(out);
-        self.query.write(out);
-        self.extent.write(out);
+impl Wire for Read {
+    fn encode(&self, out: &mut BytesMut) {
+        self.name.encode(out);
+        self.query.encode(out);
+        self.extent.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { name: Form::read(input)?, query: Form::read(input)?, extent: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            name: Wire::decode(input)?,
+            query: Wire::decode(input)?,
+            extent: Wire::decode(input)?,
+        })
     }
 }
 
@@ -64,18 +68,18 @@ impl Form for Read {
 /// 5 Catalog
 /// 6 Statuses
 /// ```
-impl Form for Extent {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Extent {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Key => out.put_u8(1),
             Self::StaleKey { max_age_micros } => {
                 out.put_u8(2);
-                max_age_micros.write(out);
+                varint::put(*max_age_micros, out);
             }
             Self::Scan { end, max_keys } => {
                 out.put_u8(3);
-                end.write(out);
-                max_keys.write(out);
+                end.encode(out);
+                varint::put(*max_keys, out);
             }
             Self::Ranges => out.put_u8(4),
             Self::Catalog => out.put_u8(5),
@@ -83,11 +87,13 @@ impl Form for Extent {
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Key,
-            2 => Self::StaleKey { max_age_micros: Form::read(input)? },
-            3 => Self::Scan { end: Form::read(input)?, max_keys: Form::read(input)? },
+            2 => Self::StaleKey { max_age_micros: varint::take("max_age_micros", input)? },
+            3 => {
+                Self::Scan { end: Wire::decode(input)?, max_keys: varint::take("max_keys", input)? }
+            }
             4 => Self::Ranges,
             5 => Self::Catalog,
             6 => Self::Statuses,
@@ -99,14 +105,14 @@ impl Form for Extent {
 /// ```text
 /// node: u32 | id: u64
 /// ```
-impl Form for Requester {
-    fn write(&self, out: &mut BytesMut) {
-        self.node.write(out);
-        self.id.write(out);
+impl Wire for Requester {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.node), out);
+        varint::put(self.id, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { node: Form::read(input)?, id: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { node: varint::take_as("node", input)?, id: varint::take("id", input)? })
     }
 }
 
@@ -115,21 +121,21 @@ impl Form for Requester {
 /// 2 Unknown
 /// 3 Again
 /// ```
-impl Form for Outcome {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Outcome {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Done { result } => {
                 out.put_u8(1);
-                result.write(out);
+                result.encode(out);
             }
             Self::Unknown => out.put_u8(2),
             Self::Again => out.put_u8(3),
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Done { result: Form::read(input)? },
+            1 => Self::Done { result: Wire::decode(input)? },
             2 => Self::Unknown,
             3 => Self::Again,
             found => return Err(DecodeError::UnknownKind { field: "Outcome", found }),
@@ -140,54 +146,34 @@ impl Form for Outcome {
 /// ```text
 /// items: Vec<(Bytes, A)> | next: Option<Bytes>
 /// ```
-impl Form for Page<Bytes> {
-    fn write(&self, out: &mut BytesMut) {
-        self.items.write(out);
-        self.next.write(out);
+impl Wire for Page<Bytes> {
+    fn encode(&self, out: &mut BytesMut) {
+        list::put(&self.items, out);
+        self.next.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { items: Form::read(input)?, next: Form::read(input)? })
-    }
-}
-
-impl Form for NodeId {
-    fn write(&self, out: &mut BytesMut) {
-        self.0.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        u64::read(input).map(Self)
-    }
-}
-
-impl Form for RangeId {
-    fn write(&self, out: &mut BytesMut) {
-        self.0.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        u64::read(input).map(Self)
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { items: take_list(input)?, next: Wire::decode(input)? })
     }
 }
 
 /// ```text
 /// id: RangeId | keys: KeyRange | nodes: Vec<NodeId> | is_changing: bool
 /// ```
-impl Form for RangeInfo {
-    fn write(&self, out: &mut BytesMut) {
-        self.id.write(out);
-        self.keys.write(out);
-        self.nodes.write(out);
-        self.is_changing.write(out);
+impl Wire for RangeInfo {
+    fn encode(&self, out: &mut BytesMut) {
+        self.id.encode(out);
+        self.keys.encode(out);
+        list::put(&self.nodes, out);
+        self.is_changing.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            id: Form::read(input)?,
-            keys: Form::read(input)?,
-            nodes: Form::read(input)?,
-            is_changing: Form::read(input)?,
+            id: Wire::decode(input)?,
+            keys: Wire::decode(input)?,
+            nodes: take_list(input)?,
+            is_changing: Wire::decode(input)?,
         })
     }
 }
@@ -196,26 +182,26 @@ impl Form for RangeInfo {
 /// range: RangeInfo | leader: Option<NodeId> | bytes: Option<u64> | load: u64 | lag: u64
 /// | degraded: Vec<NodeId> | halted: Vec<HaltedReplica>
 /// ```
-impl Form for RangeStatus {
-    fn write(&self, out: &mut BytesMut) {
-        self.range.write(out);
-        self.leader.write(out);
-        self.bytes.write(out);
-        self.load.write(out);
-        self.lag.write(out);
-        self.degraded.write(out);
-        self.halted.write(out);
+impl Wire for RangeStatus {
+    fn encode(&self, out: &mut BytesMut) {
+        self.range.encode(out);
+        self.leader.encode(out);
+        self.bytes.map(Varint).encode(out);
+        varint::put(self.load, out);
+        varint::put(self.lag, out);
+        list::put(&self.degraded, out);
+        list::put(&self.halted, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            range: Form::read(input)?,
-            leader: Form::read(input)?,
-            bytes: Form::read(input)?,
-            load: Form::read(input)?,
-            lag: Form::read(input)?,
-            degraded: Form::read(input)?,
-            halted: Form::read(input)?,
+            range: Wire::decode(input)?,
+            leader: Wire::decode(input)?,
+            bytes: take_optional_varint("bytes", input)?,
+            load: varint::take("load", input)?,
+            lag: varint::take("lag", input)?,
+            degraded: take_list(input)?,
+            halted: take_list(input)?,
         })
     }
 }
@@ -223,20 +209,20 @@ impl Form for RangeStatus {
 /// ```text
 /// node: NodeId | index: Index | key: Option<Bytes> | reason: String
 /// ```
-impl Form for HaltedReplica {
-    fn write(&self, out: &mut BytesMut) {
-        self.node.write(out);
-        self.index.write(out);
-        self.key.write(out);
-        self.reason.write(out);
+impl Wire for HaltedReplica {
+    fn encode(&self, out: &mut BytesMut) {
+        self.node.encode(out);
+        self.index.encode(out);
+        self.key.encode(out);
+        self.reason.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            node: Form::read(input)?,
-            index: Form::read(input)?,
-            key: Form::read(input)?,
-            reason: Form::read(input)?,
+            node: Wire::decode(input)?,
+            index: Wire::decode(input)?,
+            key: Wire::decode(input)?,
+            reason: Wire::decode(input)?,
         })
     }
 }

@@ -1,11 +1,11 @@
 //! The values of a store. `state/keys.rs` has their keys.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, list, varint};
 
-use super::Form;
 use crate::catalog::{Listing, Member, Operation, Row, Stage};
 use crate::descriptor::Descriptor;
+use crate::form::{ITEMS_MAX, Varint, put_varints, take_list, take_optional_varint, take_varints};
 use crate::identity::{Bootstrap, Founder, Identity};
 use crate::replica_meta::{Birth, PendingSplit, ReplicaMeta};
 
@@ -13,24 +13,24 @@ use crate::replica_meta::{Birth, PendingSplit, ReplicaMeta};
 /// cluster: u64 | name: Option<u64> | layout: Layout | directory_id: u64 | number: u32
 /// | bootstrap: Option<Bootstrap>
 /// ```
-impl Form for Identity {
-    fn write(&self, out: &mut BytesMut) {
-        self.cluster.write(out);
-        self.name.write(out);
-        self.layout.write(out);
-        self.directory_id.write(out);
-        self.number.write(out);
-        self.bootstrap.write(out);
+impl Wire for Identity {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.cluster, out);
+        self.name.map(Varint).encode(out);
+        self.layout.encode(out);
+        varint::put(self.directory_id, out);
+        varint::put(u64::from(self.number), out);
+        self.bootstrap.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            cluster: Form::read(input)?,
-            name: Form::read(input)?,
-            layout: Form::read(input)?,
-            directory_id: Form::read(input)?,
-            number: Form::read(input)?,
-            bootstrap: Form::read(input)?,
+            cluster: varint::take("cluster", input)?,
+            name: take_optional_varint("name", input)?,
+            layout: Wire::decode(input)?,
+            directory_id: varint::take("directory_id", input)?,
+            number: varint::take_as("number", input)?,
+            bootstrap: Wire::decode(input)?,
         })
     }
 }
@@ -38,34 +38,40 @@ impl Form for Identity {
 /// ```text
 /// founders: Vec<Founder> | places: Vec<Vec<u32>>
 /// ```
-impl Form for Bootstrap {
-    fn write(&self, out: &mut BytesMut) {
-        self.founders.write(out);
-        self.places.write(out);
+impl Wire for Bootstrap {
+    fn encode(&self, out: &mut BytesMut) {
+        list::put(&self.founders, out);
+        varint::put(self.places.len() as u64, out);
+        for nodes in &self.places {
+            put_varints(nodes, out);
+        }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { founders: Form::read(input)?, places: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            founders: take_list(input)?,
+            places: list::take(ITEMS_MAX, input, take_varints)?,
+        })
     }
 }
 
 /// ```text
 /// node: u32 | directory_id: u64 | address: String | zone: Option<String>
 /// ```
-impl Form for Founder {
-    fn write(&self, out: &mut BytesMut) {
-        self.node.write(out);
-        self.directory_id.write(out);
-        self.address.write(out);
-        self.zone.write(out);
+impl Wire for Founder {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.node), out);
+        varint::put(self.directory_id, out);
+        self.address.encode(out);
+        self.zone.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            node: Form::read(input)?,
-            directory_id: Form::read(input)?,
-            address: Form::read(input)?,
-            zone: Form::read(input)?,
+            node: varint::take_as("node", input)?,
+            directory_id: varint::take("directory_id", input)?,
+            address: Wire::decode(input)?,
+            zone: Wire::decode(input)?,
         })
     }
 }
@@ -74,30 +80,30 @@ impl Form for Founder {
 /// number: u32 | descriptor: Descriptor | applied: LogId | split: Option<PendingSplit> | time: u64
 /// | horizon: u64 | space: u32 | bytes: u64 | birth: Option<Birth>
 /// ```
-impl Form for ReplicaMeta {
-    fn write(&self, out: &mut BytesMut) {
-        self.number.write(out);
-        self.descriptor.write(out);
-        self.applied.write(out);
-        self.split.write(out);
-        self.time.write(out);
-        self.horizon.write(out);
-        self.space.write(out);
-        self.bytes.write(out);
-        self.birth.write(out);
+impl Wire for ReplicaMeta {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.number), out);
+        self.descriptor.encode(out);
+        self.applied.encode(out);
+        self.split.encode(out);
+        varint::put(self.time, out);
+        varint::put(self.horizon, out);
+        varint::put(u64::from(self.space), out);
+        varint::put(self.bytes, out);
+        self.birth.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            number: Form::read(input)?,
-            descriptor: Form::read(input)?,
-            applied: Form::read(input)?,
-            split: Form::read(input)?,
-            time: Form::read(input)?,
-            horizon: Form::read(input)?,
-            space: Form::read(input)?,
-            bytes: Form::read(input)?,
-            birth: Form::read(input)?,
+            number: varint::take_as("number", input)?,
+            descriptor: Wire::decode(input)?,
+            applied: Wire::decode(input)?,
+            split: Wire::decode(input)?,
+            time: varint::take("time", input)?,
+            horizon: varint::take("horizon", input)?,
+            space: varint::take_as("space", input)?,
+            bytes: varint::take("bytes", input)?,
+            birth: Wire::decode(input)?,
             ..Self::default()
         })
     }
@@ -106,22 +112,22 @@ impl Form for ReplicaMeta {
 /// ```text
 /// id: u32 | keys: KeyRange | epoch: u64 | voters: Vec<ReplicaId> | others: Vec<ReplicaId>
 /// ```
-impl Form for Descriptor {
-    fn write(&self, out: &mut BytesMut) {
-        self.id.write(out);
-        self.keys.write(out);
-        self.epoch.write(out);
-        self.voters.write(out);
-        self.others.write(out);
+impl Wire for Descriptor {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.id), out);
+        self.keys.encode(out);
+        varint::put(self.epoch, out);
+        list::put(&self.voters, out);
+        list::put(&self.others, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            id: Form::read(input)?,
-            keys: Form::read(input)?,
-            epoch: Form::read(input)?,
-            voters: Form::read(input)?,
-            others: Form::read(input)?,
+            id: varint::take_as("id", input)?,
+            keys: Wire::decode(input)?,
+            epoch: varint::take("epoch", input)?,
+            voters: take_list(input)?,
+            others: take_list(input)?,
         })
     }
 }
@@ -129,22 +135,22 @@ impl Form for Descriptor {
 /// ```text
 /// address: String | zone: Option<String> | directory_id: u64 | number: u32 | stage: Stage
 /// ```
-impl Form for Member {
-    fn write(&self, out: &mut BytesMut) {
-        self.address.write(out);
-        self.zone.write(out);
-        self.directory_id.write(out);
-        self.number.write(out);
-        self.stage.write(out);
+impl Wire for Member {
+    fn encode(&self, out: &mut BytesMut) {
+        self.address.encode(out);
+        self.zone.encode(out);
+        varint::put(self.directory_id, out);
+        varint::put(u64::from(self.number), out);
+        self.stage.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            address: Form::read(input)?,
-            zone: Form::read(input)?,
-            directory_id: Form::read(input)?,
-            number: Form::read(input)?,
-            stage: Form::read(input)?,
+            address: Wire::decode(input)?,
+            zone: Wire::decode(input)?,
+            directory_id: varint::take("directory_id", input)?,
+            number: varint::take_as("number", input)?,
+            stage: Wire::decode(input)?,
         })
     }
 }
@@ -154,8 +160,8 @@ impl Form for Member {
 /// 2 Leaving
 /// 3 Removed
 /// ```
-impl Form for Stage {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Stage {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Added => out.put_u8(1),
             Self::Leaving => out.put_u8(2),
@@ -163,7 +169,7 @@ impl Form for Stage {
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Added,
             2 => Self::Leaving,
@@ -176,14 +182,14 @@ impl Form for Stage {
 /// ```text
 /// descriptor: Descriptor | operation: Option<Operation>
 /// ```
-impl Form for Listing {
-    fn write(&self, out: &mut BytesMut) {
-        self.descriptor.write(out);
-        self.operation.write(out);
+impl Wire for Listing {
+    fn encode(&self, out: &mut BytesMut) {
+        self.descriptor.encode(out);
+        self.operation.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { descriptor: Form::read(input)?, operation: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { descriptor: Wire::decode(input)?, operation: Wire::decode(input)? })
     }
 }
 
@@ -195,41 +201,41 @@ impl Form for Listing {
 /// 5 Freeze        target: MergeTarget
 /// 6 Absorb
 /// ```
-impl Form for Operation {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Operation {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Move { new, old, is_aborted } => {
                 out.put_u8(1);
-                new.write(out);
-                old.write(out);
-                is_aborted.write(out);
+                new.encode(out);
+                old.encode(out);
+                is_aborted.encode(out);
             }
             Self::Split { key, child } => {
                 out.put_u8(2);
-                key.write(out);
-                child.write(out);
+                key.encode(out);
+                varint::put(u64::from(*child), out);
             }
             Self::EndSplit => out.put_u8(3),
             Self::AwaitParent => out.put_u8(4),
             Self::Freeze { target } => {
                 out.put_u8(5);
-                target.write(out);
+                target.encode(out);
             }
             Self::Absorb => out.put_u8(6),
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             1 => Self::Move {
-                new: Form::read(input)?,
-                old: Form::read(input)?,
-                is_aborted: Form::read(input)?,
+                new: Wire::decode(input)?,
+                old: Wire::decode(input)?,
+                is_aborted: Wire::decode(input)?,
             },
-            2 => Self::Split { key: Form::read(input)?, child: Form::read(input)? },
+            2 => Self::Split { key: Wire::decode(input)?, child: varint::take_as("child", input)? },
             3 => Self::EndSplit,
             4 => Self::AwaitParent,
-            5 => Self::Freeze { target: Form::read(input)? },
+            5 => Self::Freeze { target: Wire::decode(input)? },
             6 => Self::Absorb,
             found => return Err(DecodeError::UnknownKind { field: "Operation", found }),
         })
@@ -242,31 +248,33 @@ impl Form for Operation {
 /// 3 Range      listing: Listing
 /// 4 Version2
 /// ```
-impl Form for Row {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Row {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Counter { next_number } => {
                 out.put_u8(1);
-                next_number.write(out);
+                varint::put(u64::from(*next_number), out);
             }
             Self::Member { node, member } => {
                 out.put_u8(2);
-                node.write(out);
-                member.write(out);
+                varint::put(u64::from(*node), out);
+                member.encode(out);
             }
             Self::Range { listing } => {
                 out.put_u8(3);
-                listing.write(out);
+                listing.encode(out);
             }
             Self::Version2 => out.put_u8(4),
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Counter { next_number: Form::read(input)? },
-            2 => Self::Member { node: Form::read(input)?, member: Form::read(input)? },
-            3 => Self::Range { listing: Form::read(input)? },
+            1 => Self::Counter { next_number: varint::take_as("next_number", input)? },
+            2 => {
+                Self::Member { node: varint::take_as("node", input)?, member: Wire::decode(input)? }
+            }
+            3 => Self::Range { listing: Wire::decode(input)? },
             4 => Self::Version2,
             found => return Err(DecodeError::UnknownKind { field: "Row", found }),
         })
@@ -276,28 +284,28 @@ impl Form for Row {
 /// ```text
 /// child: u32 | index: Index
 /// ```
-impl Form for PendingSplit {
-    fn write(&self, out: &mut BytesMut) {
-        self.child.write(out);
-        self.index.write(out);
+impl Wire for PendingSplit {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.child), out);
+        self.index.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { child: Form::read(input)?, index: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { child: varint::take_as("child", input)?, index: Wire::decode(input)? })
     }
 }
 
 /// ```text
 /// last: LogId | voters: Vec<ReplicaId>
 /// ```
-impl Form for Birth {
-    fn write(&self, out: &mut BytesMut) {
-        self.last.write(out);
-        self.voters.write(out);
+impl Wire for Birth {
+    fn encode(&self, out: &mut BytesMut) {
+        self.last.encode(out);
+        list::put(&self.voters, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { last: Form::read(input)?, voters: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { last: Wire::decode(input)?, voters: take_list(input)? })
     }
 }
 
@@ -309,21 +317,21 @@ impl Form for Birth {
 /// ```
 impl ReplicaMeta {
     pub(crate) fn write_extension(&self, out: &mut BytesMut) {
-        self.merge.write(out);
-        self.halt.write(out);
-        self.skips.write(out);
-        self.copied_until.write(out);
-        self.skip_count.write(out);
-        self.checked_skip_count.write(out);
+        self.merge.encode(out);
+        self.halt.encode(out);
+        list::put(&self.skips, out);
+        self.copied_until.encode(out);
+        varint::put(self.skip_count, out);
+        varint::put(self.checked_skip_count, out);
     }
 
     pub(crate) fn read_extension(&mut self, input: &mut Bytes) -> Result<(), DecodeError> {
-        self.merge = Form::read(input)?;
-        self.halt = Form::read(input)?;
-        self.skips = Form::read(input)?;
-        self.copied_until = Form::read(input)?;
-        self.skip_count = Form::read(input)?;
-        self.checked_skip_count = Form::read(input)?;
+        self.merge = Wire::decode(input)?;
+        self.halt = Wire::decode(input)?;
+        self.skips = take_list(input)?;
+        self.copied_until = Wire::decode(input)?;
+        self.skip_count = varint::take("skip_count", input)?;
+        self.checked_skip_count = varint::take("checked_skip_count", input)?;
         Ok(())
     }
 }

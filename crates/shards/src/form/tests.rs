@@ -4,9 +4,11 @@ mod version_2;
 
 use std::fmt::Debug;
 
-use quorate::internal::{decode_result, encode_result};
+use quorate::internal::{CopyMessage, Table, Ticket, TrialResult, decode_result, encode_result};
 use quorate::{ClientError, NodeId};
-use quorate_partitioning::RangeId;
+use quorate_consensus::groups::ReplicaId;
+use quorate_consensus::{Index, LogId, Term, groups};
+use quorate_partitioning::{KeyRange, RangeId};
 
 use super::*;
 use crate::catalog::{Edit, Listing, Member, Move, Operation, Row, Stage};
@@ -216,15 +218,15 @@ fn the_requests_of_clients_and_their_answers_keep_their_format() {
 
     // A scan is answered with a page and the horizon, and a span command with its next key.
     let page = Page { items: vec![(key.clone(), Bytes::from("a"))], next: Some("n".into()) };
-    check(&(page, 9_u64), &[b"\x01\x01k\x01a\x01\x01n\x09"]);
+    check(&(page, Varint(9_u64)), &[b"\x01\x01k\x01a\x01\x01n\x09"]);
     check(&Some(key), &[b"\x01\x01k"]);
     let nodes = vec![NodeId(4), NodeId(6)];
     let range = RangeInfo { id: RangeId(2), keys: descriptor().keys, nodes, is_changing: true };
-    check(&vec![range], &[&[1, 2, 1, b'a', 1, 1, b'z', 2, 4, 6, 1]]);
+    check(&List(vec![range]), &[&[1, 2, 1, b'a', 1, 1, b'z', 2, 4, 6, 1]]);
 }
 
 #[track_caller]
-fn check<T: Form + PartialEq + Debug>(value: &T, parts: &[&[u8]]) {
+fn check<T: Wire + PartialEq + Debug>(value: &T, parts: &[&[u8]]) {
     let stored = Bytes::from(parts.concat());
     assert_eq!(value.to_bytes(), stored);
     assert_eq!(T::from_bytes(stored).as_ref(), Ok(value));

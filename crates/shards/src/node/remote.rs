@@ -17,12 +17,12 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use quorate::internal::{ADMIN_QUERY, BackupContent, Ranges, Ticket, max_command_bytes};
 use quorate::{ClientError, NodeId, Status, StopError};
-use quorate_core::{Instant, Timer as _};
+use quorate_core::{Instant, Timer as _, Wire};
 
 use super::{Checked, Node, Receiver};
 use crate::catalog::Listing;
 use crate::client::{COMMAND_PREFIX, QUERY_NAME};
-use crate::form::Form;
+use crate::form::List;
 use crate::layout::KEY_BYTES_MAX;
 use crate::relay::Relay;
 use crate::request::{Extent, Read};
@@ -53,7 +53,7 @@ impl Remote {
     fn unpack(&self, command: &Bytes) -> Result<Checked, ClientError> {
         let rest = command.strip_prefix(COMMAND_PREFIX).ok_or_else(other_client)?;
         let (key, command): (Bytes, Bytes) =
-            Form::from_bytes(command.slice_ref(rest)).map_err(|_| other_client())?;
+            Wire::from_bytes(command.slice_ref(rest)).map_err(|_| other_client())?;
         self.0.check(&key, command)
     }
 
@@ -107,7 +107,7 @@ impl Remote {
         if let Some(first) = page.first_mut() {
             first.keys.start = key;
         }
-        Ok(page.to_bytes())
+        Ok(List(page).to_bytes())
     }
 }
 
@@ -175,21 +175,21 @@ impl Ranges for Remote {
         patience: Duration,
     ) -> Result<Bytes, ClientError> {
         if name == ADMIN_QUERY {
-            let request = Form::from_bytes(query).map_err(|error| ClientError::Refused {
+            let request = Wire::from_bytes(query).map_err(|error| ClientError::Refused {
                 reason: format!("the node cannot read the request, and may be older: {error}"),
             })?;
             self.check_joined().await?;
             return self.0.administer(request).await;
         }
 
-        let decoded = Form::from_bytes(query).ok().filter(|_| name == QUERY_NAME);
+        let decoded = Wire::from_bytes(query).ok().filter(|_| name == QUERY_NAME);
         let (key, read): (Bytes, Read) = decoded.ok_or_else(other_client)?;
         self.check_joined().await?;
         match read.extent {
             Extent::Ranges => self.ranges_at(key).await,
             Extent::Statuses => {
                 self.0
-                    .inspect(move |relay| relay.range_statuses(&key, PAGE_RANGES).to_bytes())
+                    .inspect(move |relay| List(relay.range_statuses(&key, PAGE_RANGES)).to_bytes())
                     .await
             }
             _ => self.0.read(&key, read, patience).await,

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use quorate::{ClientError, NodeId};
 use quorate_codec::node::hash_bytes;
-use quorate_core::SplitMix64;
+use quorate_core::{SplitMix64, Wire};
 use quorate_host::internal::AnyRuntime;
 use quorate_partitioning::KeyRange;
 
 use super::Choice;
 use crate::catalog::Stage;
-use crate::form::Form as _;
+use crate::form::{List, Varint};
 
 /// The losses that a recovery would accept, from
 /// [`Shards::plan_recovery`](crate::Shards::plan_recovery).
@@ -92,8 +92,8 @@ impl Choice<'_> {
         }
 
         let generation = self.best_informed().catalog.descriptor.id;
-        let losses = (keys_at_risk.clone(), lost_keys.clone());
-        let mut code = hash_bytes(&(generation, losses).to_bytes());
+        let losses = (List(keys_at_risk.clone()), List(lost_keys.clone()));
+        let mut code = hash_bytes(&(Varint(generation), losses).to_bytes());
         for inventory in self.survey.values() {
             code = SplitMix64::new(code ^ inventory.own.directory_id).next_u64();
         }

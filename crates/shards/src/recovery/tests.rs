@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use quorate_consensus::{Index, Term};
+use quorate_core::Wire;
 
 use super::*;
 use crate::Layout;
 use crate::admin::AdminRequest;
-use crate::form::Form;
 use crate::message::Body;
 
 #[test]
@@ -101,7 +101,7 @@ fn a_recovery_keeps_its_formats() {
 }
 
 #[track_caller]
-fn check<T: Form + PartialEq + fmt::Debug>(value: &T, parts: &[&[u8]]) {
+fn check<T: Wire + PartialEq + fmt::Debug>(value: &T, parts: &[&[u8]]) {
     let stored = Bytes::from(parts.concat());
     assert_eq!(value.to_bytes(), stored);
     assert_eq!(T::from_bytes(stored).as_ref(), Ok(value));

@@ -3,9 +3,10 @@
 //! The messages of Raft take no detour, so a replica that cannot reach its leader is degraded.
 
 use bytes::Bytes;
+use quorate_core::Wire;
 
 use super::Relay;
-use crate::form::Form;
+use crate::form::List;
 use crate::message::Note;
 
 impl Relay {
@@ -24,9 +25,10 @@ impl Relay {
         }
 
         match self.intermediary(to) {
-            Some(node) => {
-                (node, vec![Note::Forward { from: self.setup.node, to, notes: notes.to_bytes() }])
-            }
+            Some(node) => (
+                node,
+                vec![Note::Forward { from: self.setup.node, to, notes: List(notes).to_bytes() }],
+            ),
             None => (to, notes),
         }
     }
@@ -40,7 +42,7 @@ impl Relay {
             return;
         }
 
-        let Ok(notes) = Vec::<Note>::from_bytes(notes) else {
+        let Ok(List(notes)) = List::<Note>::from_bytes(notes) else {
             self.bad_frames += 1;
             return;
         };

@@ -4,11 +4,11 @@
 
 use bytes::Bytes;
 use quorate::ClientError;
+use quorate_core::Wire;
 
 use super::Relay;
 use super::asking::Purpose;
 use crate::command::Command;
-use crate::form::Form;
 use crate::merge::{Cursor, MergePiece, MergeState};
 use crate::request::{Outcome, Request, Requester};
 use crate::state::Work;

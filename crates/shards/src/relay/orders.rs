@@ -10,12 +10,12 @@
 
 use bytes::Bytes;
 use quorate_consensus::raft::Change;
+use quorate_core::Wire;
 use quorate_partitioning::{Split, SplitConfig, SplitDecider};
 
 use super::Relay;
 use crate::catalog::{Edit, Operation};
 use crate::command::Command;
-use crate::form::Form as _;
 use crate::message::{Note, Order};
 use crate::replica_meta::PendingSplit;
 

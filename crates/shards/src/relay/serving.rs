@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::raft::{ReadId, ReadPolicy};
+use quorate_core::Wire;
 
 use super::Relay;
 use crate::command::{Command, Write};
-use crate::form::Form as _;
 use crate::message::Note;
 use crate::request::{Extent, Outcome, Read, Request, Requester};
 use crate::state::Work;
@@ -80,7 +80,7 @@ impl Relay {
 
         let command = Command::Writes { time, writes: batch.writes };
         let mut data = BytesMut::with_capacity(batch.bytes);
-        command.write(&mut data);
+        command.encode(&mut data);
         let index = self.raft_mut(number).and_then(|raft| raft.propose(now, data.freeze()).ok());
 
         if index.is_none()

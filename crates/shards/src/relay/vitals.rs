@@ -138,7 +138,7 @@ impl Relay {
         }
 
         lags.sort_by_key(|lag| lag.replica);
-        lags.truncate(usize::try_from(ITEMS_MAX).unwrap_or(usize::MAX));
+        lags.truncate(ITEMS_MAX);
         lags
     }
 

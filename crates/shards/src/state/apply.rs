@@ -4,10 +4,10 @@ use bytes::Bytes;
 use quorate::internal::{Buffered, KeyError, encode_request, encode_result};
 use quorate::{ClientError, Machine, StopError};
 use quorate_consensus::{Entry, Payload};
+use quorate_core::Wire;
 
 use super::{ReplicaMeta, Report, State, keys, spans};
 use crate::command::{Command, SPAN_PREFIX, Write};
-use crate::form::Form as _;
 use crate::halt::{Cause, Consent, Halt, Position, ReplicaWrite, unreadable_state};
 use crate::request::{Outcome, Requester};
 

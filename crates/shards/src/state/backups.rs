@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 use quorate::internal::Export;
 use quorate::{ClientError, Machine};
+use quorate_core::Wire;
 use quorate_partitioning::KeyRange;
 
 use super::{State, keys};
 use crate::backup::{PageRequest, PageResponse, Record};
-use crate::form::Form as _;
 use crate::page::read_answer;
 
 /// The large key that each backup is reading.

@@ -10,11 +10,10 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate::internal::{CopyMessage, Piece, PieceRequest, Table, take_field};
 use quorate::{Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire, varint};
 use quorate_partitioning::KeyRange;
 
 use super::{ReplicaMeta, Report, State, VERSION, keys};
-use crate::form::Form;
 use crate::halt::Consent;
 
 /// A copy that is being written into a new space. That space is listed as garbage until the
@@ -143,23 +142,23 @@ impl<S: Machine> State<S> {
     /// Returns the first field of a copy.
     fn head_of(&mut self, meta: &ReplicaMeta, child: Child) -> Result<BytesMut, StopError> {
         let mut head = BytesMut::new();
-        VERSION.write(&mut head);
-        meta.write(&mut head);
-        self.load_table(meta.number)?.write(&mut head);
+        varint::put(VERSION.into(), &mut head);
+        meta.encode(&mut head);
+        self.load_table(meta.number)?.encode(&mut head);
         meta.write_extension(&mut head);
         match child {
             Child::Unknown => head.put_u8(0),
             Child::Committed => head.put_u8(1),
             Child::Included(child) => {
                 head.put_u8(2);
-                child.meta.write(&mut head);
-                child.table.write(&mut head);
+                child.meta.encode(&mut head);
+                child.table.encode(&mut head);
                 child.meta.write_extension(&mut head);
             }
         }
 
         let mut field = BytesMut::new();
-        head.freeze().write(&mut field);
+        head.freeze().encode(&mut field);
         Ok(field)
     }
 
@@ -255,7 +254,7 @@ impl From<DecodeError> for ImportError {
 }
 
 fn read_head(mut field: Bytes) -> Result<Head, ImportError> {
-    let version = u32::read(&mut field)?;
+    let version: u32 = varint::take_as("version", &mut field)?;
     if version != VERSION {
         return Err(ImportError::OtherVersion(version));
     }
@@ -271,8 +270,8 @@ fn read_head(mut field: Bytes) -> Result<Head, ImportError> {
 }
 
 fn read_replica(input: &mut Bytes) -> Result<CopiedReplica, DecodeError> {
-    let mut meta = ReplicaMeta::read(input)?;
-    let table = Table::read(input)?;
+    let mut meta = ReplicaMeta::decode(input)?;
+    let table = Table::decode(input)?;
     meta.read_extension(input)?;
     Ok(CopiedReplica { meta, table })
 }

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use quorate::{Machine, StopError};
+use quorate_core::Wire;
 
 use super::{ReplicaMeta, Report, State, keys};
-use crate::form::Form as _;
 use crate::merge::{Cursor, MergePiece, MergeState, MergeTarget, Rest};
 use crate::request::Outcome;
 

@@ -10,9 +10,10 @@
 
 use quorate::ClientError;
 use quorate::internal::Buffered;
+use quorate_core::Wire;
 
 use super::{ReplicaMeta, keys};
-use crate::form::Form;
+use crate::form::Varint;
 
 /// Sets, renews or, with a lease of 0, ends the pin of `backup`.
 pub(super) fn set(
@@ -23,7 +24,8 @@ pub(super) fn set(
     lease_millis: u64,
 ) {
     let name = [&prefix(meta)[..], &backup.to_be_bytes()].concat();
-    store.data.put(name, (at, meta.time.saturating_add(lease_millis)).to_bytes());
+    let lease_end = meta.time.saturating_add(lease_millis);
+    store.data.put(name, (Varint(at), Varint(lease_end)).to_bytes());
 }
 
 /// Fails if a backup reads a snapshot before `horizon`. Deletes expired pins.
@@ -38,7 +40,8 @@ pub(super) fn check(
     }
 
     for (name, value) in Vec::from_iter(store.data.with_prefix(prefix(meta))) {
-        let (at, lease_end): (u64, u64) = Form::from_bytes(value).unwrap_or_default();
+        let (Varint::<u64>(at), Varint::<u64>(lease_end)) =
+            Wire::from_bytes(value).unwrap_or_default();
         if meta.time >= lease_end {
             store.data.delete(name);
         } else if horizon > at {

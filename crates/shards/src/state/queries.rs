@@ -8,10 +8,11 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate::internal::{KeyError, encode_request, encode_result};
 use quorate::{ClientError, Machine, Query};
+use quorate_core::Wire;
 use quorate_partitioning::KeyRange;
 
 use super::{State, keys};
-use crate::form::Form as _;
+use crate::form::Varint;
 use crate::page::{PAGE_BYTES, PAGE_KEYS_MAX, Page};
 use crate::request::{Extent, Outcome, Read};
 
@@ -60,7 +61,7 @@ impl<S: Machine> State<S> {
                 let (keys, next_range) = meta.descriptor.part_of(wanted);
                 let page = self.scan(meta.space, &keys, *max_keys, read);
                 page.map(|page| {
-                    (Page { next: page.next.or(next_range), ..page }, horizon).to_bytes()
+                    (Page { next: page.next.or(next_range), ..page }, Varint(horizon)).to_bytes()
                 })
             }
             Extent::Ranges | Extent::Statuses | Extent::Catalog => Ok(Bytes::new()),

@@ -7,12 +7,12 @@ use std::time::{Duration, UNIX_EPOCH};
 use bytes::Bytes;
 use quorate::{Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
+use quorate_core::Wire;
 
 use super::replicas::{FIRST, meta_with_data};
 use super::{ReplicaMeta, Report, State, corrupt, keys};
 use crate::catalog::{Catalog, Listing, Member, Row};
 use crate::descriptor::Descriptor;
-use crate::form::Form as _;
 use crate::identity::Identity;
 use crate::recovery::{Assignment, NewRange, Progress};
 

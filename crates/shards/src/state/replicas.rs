@@ -6,18 +6,19 @@ use quorate::internal::Table;
 use quorate::{Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Index, LogId, Term};
+use quorate_core::Wire;
 use quorate_partitioning::KeyRange;
 
 use super::{ReplicaMeta, Report, State, VERSION, corrupt, keys};
 use crate::catalog::{Catalog, Edit, Listing, Operation, Row};
 use crate::descriptor::Descriptor;
-use crate::form::Form as _;
+use crate::form::Varint;
 use crate::identity::Identity;
 use crate::replica_meta::{Birth, PendingSplit};
 
 impl<S: Machine> State<S> {
     pub(super) fn save_identity(&mut self, identity: Identity) {
-        self.store.data.put(keys::IDENTITY, (VERSION, identity.clone()).to_bytes());
+        self.store.data.put(keys::IDENTITY, (Varint(VERSION), identity.clone()).to_bytes());
         self.identity = Some(identity.clone());
         self.uncommitted.push(Report::Adopted(identity));
     }
@@ -215,7 +216,7 @@ impl<S: Machine> State<S> {
     /// Empty replicas have the space 0, which is never issued.
     pub(super) fn new_space(&mut self) -> u32 {
         self.last_space += 1;
-        self.store.data.put(keys::LAST_SPACE, self.last_space.to_bytes());
+        self.store.data.put(keys::LAST_SPACE, Varint(self.last_space).to_bytes());
         self.last_space
     }
 

@@ -10,13 +10,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::{Buf as _, Bytes, BytesMut};
 use quorate::internal::{Buffered, StagedBackup, take_field};
 use quorate::{ConfigError, Machine, StartError, StopError};
+use quorate_core::Wire;
 use quorate_partitioning::KeyRange;
 
 use super::{ReplicaMeta, State, keys};
 use crate::backup::{Header, Record};
 use crate::catalog::{Member, Stage};
 use crate::descriptor::Descriptor;
-use crate::form::Form;
 use crate::identity::{FOUNDING_NUMBER, Identity};
 use crate::relay::Setup;
 
@@ -217,7 +217,7 @@ impl Reader {
         self.next()?.ok_or_else(|| unreadable("it is empty"))
     }
 
-    fn next<T: Form>(&mut self) -> Result<Option<T>, StopError> {
+    fn next<T: Wire>(&mut self) -> Result<Option<T>, StopError> {
         loop {
             if let Some(field) = take_field(&mut self.unread).map_err(unreadable)? {
                 return T::from_bytes(field).map(Some).map_err(unreadable);

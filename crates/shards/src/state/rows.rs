@@ -27,7 +27,7 @@ use bytes::Bytes;
 use quorate::internal::{encode_request, encode_result};
 use quorate::{ClientError, Machine, Query as _};
 use quorate_clocks::Timestamp;
-use quorate_core::{Instant, Timer as _, Wall};
+use quorate_core::{Instant, Timer as _, Wall, Wire};
 use quorate_transactions::percolator::{self, Response};
 
 use self::lock_queue::LockQueue;
@@ -38,7 +38,6 @@ use super::State;
 use super::apply::Failure;
 use crate::KeyRange;
 use crate::command::SPAN_PREFIX;
-use crate::form::Form as _;
 use crate::halt::Cause;
 use crate::request::{Extent, Read};
 use crate::transactions::protocol::{

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use quorate::internal::{Buffered, encode_result};
+use quorate_core::Wire;
 use quorate_partitioning::KeyRange;
 
 use super::{ReplicaMeta, keys};
 use crate::command::SpanCommand;
-use crate::form::Form as _;
 
 /// Returns the encoded result. Fails if this binary cannot read the command.
 pub(super) fn apply(

@@ -8,6 +8,7 @@ use futures::future::join_all;
 use quorate::internal::{decode_answer, decode_result, encode_request, write_bytes};
 use quorate::{ClientError, Query};
 use quorate_clocks::Timestamp;
+use quorate_core::Wire;
 use quorate_host::internal::AnyRuntime;
 use quorate_transactions::percolator::{self, Page, Response};
 use quorate_transport::any_runtime::ambient_runtime;
@@ -16,7 +17,6 @@ use super::protocol::{LeaderRequest, RangeCommand};
 use super::rows::{Answer, AnswerKind, Command, CommandKind, Encoded, ReadRow, Rows};
 use crate::client::COMMAND_PREFIX;
 use crate::command::{SPAN_PREFIX, SpanCommand};
-use crate::form::Form;
 use crate::node::Checked;
 use crate::page::{read_answer, read_page};
 use crate::request::{Extent, Read};
@@ -175,9 +175,9 @@ impl Access {
     }
 }
 
-fn prefixed(prefix: &[u8], value: &impl Form) -> Bytes {
+fn prefixed(prefix: &[u8], value: &impl Wire) -> Bytes {
     let mut out = BytesMut::from(prefix);
-    value.write(&mut out);
+    value.encode(&mut out);
     out.freeze()
 }
 

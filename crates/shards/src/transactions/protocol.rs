@@ -8,14 +8,13 @@ mod tests;
 use std::time::Duration;
 
 use bytes::Bytes;
-
 use quorate_clocks::Timestamp;
 use quorate_consensus::Term;
+use quorate_core::Wire;
 use quorate_transactions::percolator::{Lock, Owner, Response};
 
 use super::key_set::{Footprint, KeySet};
 use crate::command::SPAN_PREFIX;
-use crate::form::Form as _;
 
 /// Travels as a linearizable read, and changes only the memory of the leader.
 #[derive(Clone, Debug, PartialEq)]

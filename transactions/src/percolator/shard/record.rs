@@ -4,11 +4,11 @@ use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_clocks::Timestamp;
-use quorate_core::{DecodeError, Wire};
+use quorate_core::{DecodeError, Wire, list};
 
-use crate::percolator::wire::{put_kind, take};
+use crate::percolator::wire::put_kind;
 use crate::percolator::{Change, KeyRange};
-use crate::wire::{Field as _, Quoted, take_version};
+use crate::wire::{Quoted, UNLIMITED, take_copy, take_version};
 
 /// A record of a [`Shard`](super::Shard). Its fields are as in a
 /// [`Message`](crate::percolator::Message).
@@ -46,7 +46,7 @@ impl Wire for Record {
             Kind::Keys(keys) => put_kind(1, keys, out),
             Kind::Changes { key, changes } => {
                 put_kind(2, key, out);
-                changes.put(out);
+                list::put(changes, out);
             }
             Kind::Horizon(horizon) => put_kind(3, horizon, out),
             Kind::Ceiling(ceiling) => put_kind(4, ceiling, out),
@@ -56,10 +56,13 @@ impl Wire for Record {
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, 1)?;
         Ok(Self(match input.try_get_u8()? {
-            1 => Kind::Keys(take(input)?),
-            2 => Kind::Changes { key: take(input)?, changes: take(input)? },
-            3 => Kind::Horizon(take(input)?),
-            4 => Kind::Ceiling(take(input)?),
+            1 => Kind::Keys(Wire::decode(input)?),
+            2 => Kind::Changes {
+                key: take_copy(input)?,
+                changes: list::take(UNLIMITED, input, Wire::decode)?,
+            },
+            3 => Kind::Horizon(Wire::decode(input)?),
+            4 => Kind::Ceiling(Wire::decode(input)?),
             found => return Err(DecodeError::UnknownKind { field: "record", found }),
         }))
     }

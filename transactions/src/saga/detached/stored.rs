@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, Instant};
+use quorate_core::{DecodeError, Instant, Wire, varint};
 use thiserror::Error;
 
 use super::{Attempts, Rules, Saga, Turns};
@@ -14,7 +14,7 @@ use crate::saga::flow::{Cause, Halt};
 use crate::saga::instance::Instance;
 use crate::saga::record::Change;
 use crate::saga::{Resolution, SagaId};
-use crate::wire::{Field, take_version};
+use crate::wire::take_version;
 
 /// All that a driver stores of an open saga. A new saga has no changes and empty attempts.
 ///
@@ -70,19 +70,22 @@ impl Digest {
     /// Returns the default for a saga that has not run, or is corrupt.
     #[must_use]
     pub fn of(mut attempts: Bytes) -> Self {
-        let digest = take_version(&mut attempts, 2).and_then(|_| Self::take(&mut attempts));
+        let digest = take_version(&mut attempts, 2).and_then(|_| Self::decode(&mut attempts));
         digest.unwrap_or_default()
     }
 }
 
-impl Field for Digest {
-    fn put(&self, out: &mut BytesMut) {
-        self.taken_signals.put(out);
-        self.cause.put(out);
+impl Wire for Digest {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.taken_signals as u64, out);
+        self.cause.encode(out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { taken_signals: Field::take(input)?, cause: Field::take(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            taken_signals: varint::take_as("taken_signals", input)?,
+            cause: Wire::decode(input)?,
+        })
     }
 }
 
@@ -103,7 +106,7 @@ impl Saga {
         instance.apply(start).map_err(|_| RestoreError::Contradictory)?;
         for mut bytes in changes {
             take_version(&mut bytes, VERSION)?;
-            let change = Change::take(&mut bytes)?;
+            let change = Change::decode(&mut bytes)?;
             // Only the log of an executor has these two changes in an open saga.
             let is_foreign =
                 matches!(change, Change::Corrupt | Change::Resumed(Resolution::Abandon));
@@ -142,7 +145,7 @@ impl Saga {
         self.instance.history[1..].iter().skip(first).map(|change| {
             let mut out = BytesMut::new();
             out.put_u8(VERSION);
-            change.put(&mut out);
+            change.encode(&mut out);
             out.freeze()
         })
     }
@@ -156,15 +159,16 @@ impl Saga {
         if self.is_function() {
             let cause =
                 self.instance.cause().or_else(|| self.is_halted().then_some(Cause::Crashes));
-            Digest { taken_signals: self.instance.function.taken_signals(), cause }.put(&mut out);
-            self.is_parked_as_whole().put(&mut out);
-            self.turns.failures.put(&mut out);
+            Digest { taken_signals: self.instance.function.taken_signals(), cause }
+                .encode(&mut out);
+            self.is_parked_as_whole().encode(&mut out);
+            varint::put(self.turns.failures.into(), &mut out);
             self.turns.attempts.put(origin, &mut out);
         }
 
         for (index, attempts) in &self.attempts {
-            index.put(&mut out);
-            self.instance.steps[*index].attempts.put(&mut out);
+            varint::put(*index as u64, &mut out);
+            varint::put(self.instance.steps[*index].attempts.into(), &mut out);
             attempts.put(origin, &mut out);
         }
         out.freeze()
@@ -176,9 +180,9 @@ impl Saga {
             return Err(RestoreError::Contradictory);
         }
         if self.is_function() {
-            let cause = Digest::take(&mut input)?.cause;
-            let is_parked_as_whole = bool::take(&mut input)?;
-            self.turns.failures = u32::take(&mut input)?;
+            let cause = Digest::decode(&mut input)?.cause;
+            let is_parked_as_whole = bool::decode(&mut input)?;
+            self.turns.failures = varint::take_as("failures", &mut input)?;
             // A driver loads the saga before the end of this pause only if the code may be new.
             self.turns.attempts =
                 Attempts { due_at: origin, ..Attempts::take(origin, &mut input)? };
@@ -188,10 +192,10 @@ impl Saga {
         }
 
         for (index, attempts) in &mut self.attempts {
-            if usize::take(&mut input)? != *index {
+            if varint::take_as::<usize>("step", &mut input)? != *index {
                 return Err(RestoreError::Contradictory);
             }
-            self.instance.steps[*index].attempts = u32::take(&mut input)?;
+            self.instance.steps[*index].attempts = varint::take_as("attempts", &mut input)?;
             *attempts = Attempts::take(origin, &mut input)?;
         }
         if input.is_empty() { Ok(()) } else { Err(RestoreError::Contradictory) }
@@ -204,19 +208,19 @@ impl Saga {
 
 impl Attempts {
     fn put(&self, origin: Instant, out: &mut BytesMut) {
-        self.unanswered.put(out);
-        u32::from(self.is_halted).put(out);
+        varint::put(u64::from(self.unanswered), out);
+        varint::put(self.is_halted.into(), out);
         let pause = self.due_at.saturating_duration_since(origin);
-        u64::try_from(pause.as_millis()).unwrap_or(u64::MAX).put(out);
-        self.last_error.put(out);
+        varint::put(u64::try_from(pause.as_millis()).unwrap_or(u64::MAX), out);
+        self.last_error.encode(out);
     }
 
     fn take(origin: Instant, input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            unanswered: u32::take(input)?,
-            is_halted: u32::take(input)? != 0,
-            due_at: origin + Duration::from_millis(u64::take(input)?),
-            last_error: String::take(input)?,
+            unanswered: varint::take_as::<u32>("unanswered", input)?,
+            is_halted: varint::take_as::<u32>("is_halted", input)? != 0,
+            due_at: origin + Duration::from_millis(varint::take("number", input)?),
+            last_error: String::decode(input)?,
         })
     }
 }

@@ -3,9 +3,7 @@
 use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::DecodeError;
-
-use crate::wire::Field;
+use quorate_core::{DecodeError, Wire};
 
 /// The state of a saga. Its `Display` is one line for an operator.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -89,12 +87,12 @@ impl Halt {
     }
 }
 
-impl Field for Cause {
-    fn put(&self, out: &mut BytesMut) {
+impl Wire for Cause {
+    fn encode(&self, out: &mut BytesMut) {
         out.put_u8(*self as u8);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
             0 => Self::Step,
             1 => Self::Changed,

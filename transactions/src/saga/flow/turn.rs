@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, Instant};
+use quorate_core::{DecodeError, Instant, Wire, list, varint};
 
 use super::SignalError;
 use crate::saga::Config;
-use crate::wire::{Field, take_version};
+use crate::wire::{UNLIMITED, take_copy, take_version};
 
 /// The call of a function. Encoded, it is the input of its saga.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -90,10 +90,10 @@ impl Start {
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(OVERHEAD_BYTES + self.id.len() + self.input.len());
         out.put_u8(1);
-        self.id.put(&mut out);
-        self.salt.put(&mut out);
-        self.traceparent.put(&mut out);
-        self.tracestate.put(&mut out);
+        self.id.encode(&mut out);
+        varint::put(self.salt, &mut out);
+        self.traceparent.encode(&mut out);
+        self.tracestate.encode(&mut out);
         out.put_slice(&self.input);
         out.freeze()
     }
@@ -104,10 +104,10 @@ impl Start {
     pub fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
         take_version(&mut bytes, 1)?;
         Ok(Self {
-            id: Field::take(&mut bytes)?,
-            salt: Field::take(&mut bytes)?,
-            traceparent: Field::take(&mut bytes)?,
-            tracestate: Field::take(&mut bytes)?,
+            id: Wire::decode(&mut bytes)?,
+            salt: varint::take("salt", &mut bytes)?,
+            traceparent: Wire::decode(&mut bytes)?,
+            tracestate: Wire::decode(&mut bytes)?,
             input: bytes,
         })
     }
@@ -176,57 +176,61 @@ impl Signal {
     }
 }
 
-impl Field for Turn {
-    fn put(&self, out: &mut BytesMut) {
-        self.at.put(out);
-        self.seen_inputs.put(out);
-        self.taken_signals.put(out);
-        self.operations.put(out);
-        self.dropped.put(out);
-        self.wake_at.put(out);
-        self.awaited.put(out);
-        self.result.put(out);
+impl Wire for Turn {
+    fn encode(&self, out: &mut BytesMut) {
+        self.at.encode(out);
+        varint::put(self.seen_inputs as u64, out);
+        varint::put(self.taken_signals as u64, out);
+        list::put(&self.operations, out);
+        list::put_varints(self.dropped.iter().map(|number| *number as u64), out);
+        self.wake_at.encode(out);
+        self.awaited.is_some().encode(out);
+        if let Some(awaited) = self.awaited {
+            varint::put(awaited as u64, out);
+        }
+        self.result.is_some().encode(out);
+        if let Some(result) = &self.result {
+            put_result(result, out);
+        }
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            at: Field::take(input)?,
-            seen_inputs: Field::take(input)?,
-            taken_signals: Field::take(input)?,
-            operations: Field::take(input)?,
-            dropped: Field::take(input)?,
-            wake_at: Field::take(input)?,
-            awaited: Field::take(input)?,
-            result: Field::take(input)?,
+            at: Wire::decode(input)?,
+            seen_inputs: varint::take_as("seen_inputs", input)?,
+            taken_signals: varint::take_as("taken_signals", input)?,
+            operations: list::take(UNLIMITED, input, Wire::decode)?,
+            dropped: list::take(UNLIMITED, input, |input| varint::take_as("dropped", input))?,
+            wake_at: Wire::decode(input)?,
+            awaited: bool::decode(input)?.then(|| varint::take_as("awaited", input)).transpose()?,
+            result: bool::decode(input)?.then(|| take_result(input)).transpose()?,
         })
     }
 }
 
-impl Field for Result<Bytes, Bytes> {
-    fn put(&self, out: &mut BytesMut) {
-        let (Ok(bytes) | Err(bytes)) = self;
-        self.is_ok().put(out);
-        bytes.put(out);
-    }
-
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let is_ok = bool::take(input)?;
-        let bytes = Field::take(input)?;
-        Ok(if is_ok { Ok(bytes) } else { Err(bytes) })
-    }
+fn put_result(result: &Result<Bytes, Bytes>, out: &mut BytesMut) {
+    let (Ok(bytes) | Err(bytes)) = result;
+    result.is_ok().encode(out);
+    bytes.encode(out);
 }
 
-impl Field for Operation {
-    fn put(&self, out: &mut BytesMut) {
+fn take_result(input: &mut Bytes) -> Result<Result<Bytes, Bytes>, DecodeError> {
+    let is_ok = bool::decode(input)?;
+    let bytes = take_copy(input)?;
+    Ok(if is_ok { Ok(bytes) } else { Err(bytes) })
+}
+
+impl Wire for Operation {
+    fn encode(&self, out: &mut BytesMut) {
         out.put_u8(self.kind as u8);
-        self.name.len().put(out);
+        varint::put(self.name.len() as u64, out);
         out.put_slice(self.name.as_bytes());
-        self.input.put(out);
-        self.has_output.put(out);
-        self.until.put(out);
+        self.input.encode(out);
+        self.has_output.encode(out);
+        self.until.encode(out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let kind = match input.try_get_u8()? {
             0 => OperationKind::Undoable,
             1 => OperationKind::Expendable,
@@ -242,28 +246,28 @@ impl Field for Operation {
         };
         Ok(Self {
             kind,
-            name: String::take(input)?.into(),
-            input: Field::take(input)?,
-            has_output: Field::take(input)?,
-            until: Field::take(input)?,
+            name: String::decode(input)?.into(),
+            input: take_copy(input)?,
+            has_output: Wire::decode(input)?,
+            until: Wire::decode(input)?,
         })
     }
 }
 
-impl Field for Signal {
-    fn put(&self, out: &mut BytesMut) {
-        self.name.put(out);
-        self.key.put(out);
-        self.value.put(out);
-        self.at.put(out);
+impl Wire for Signal {
+    fn encode(&self, out: &mut BytesMut) {
+        self.name.encode(out);
+        self.key.encode(out);
+        self.value.encode(out);
+        self.at.encode(out);
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            name: Field::take(input)?,
-            key: Field::take(input)?,
-            value: Field::take(input)?,
-            at: Field::take(input)?,
+            name: Wire::decode(input)?,
+            key: Wire::decode(input)?,
+            value: take_copy(input)?,
+            at: Wire::decode(input)?,
         })
     }
 }

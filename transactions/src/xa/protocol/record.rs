@@ -7,7 +7,7 @@ use quorate_core::{DecodeError, Wire};
 
 use crate::Decision;
 use crate::journal::Position;
-use crate::wire::{Field, take_version};
+use crate::wire::{take_copy, take_version};
 use crate::xa::Xid;
 
 /// A record of a coordinator, in the fields of `wire.rs`.
@@ -45,27 +45,27 @@ pub(super) enum Change {
 impl Wire for Record {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(VERSION);
-        self.position.put(out);
+        self.position.encode(out);
         match &self.change {
             Change::Open { id, branches, decision, is_in_doubt } => {
                 out.put_u8(1);
-                id.put(out);
+                id.encode(out);
                 for branch in branches {
-                    branch.resource.put(out);
-                    branch.receipt.put(out);
+                    branch.resource.encode(out);
+                    branch.receipt.encode(out);
                 }
-                decision.put(out);
-                is_in_doubt.put(out);
+                decision.encode(out);
+                is_in_doubt.encode(out);
             }
             Change::Decided { id, decision } => {
                 out.put_u8(2);
-                id.put(out);
-                decision.put(out);
+                id.encode(out);
+                decision.encode(out);
             }
             Change::Ended { id, remembered } => {
                 out.put_u8(3);
-                id.put(out);
-                remembered.put(out);
+                id.encode(out);
+                remembered.encode(out);
             }
             Change::Checkpoint { log } => {
                 out.put_u8(4);
@@ -76,20 +76,20 @@ impl Wire for Record {
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         take_version(input, VERSION)?;
-        let position = Field::take(input)?;
+        let position = Wire::decode(input)?;
         let change = match input.try_get_u8()? {
             1 => {
-                let id = Xid::take(input)?;
+                let id = Xid::decode(input)?;
                 let mut branches = Vec::new();
                 for _ in id.branches() {
-                    let resource = Field::take(input)?;
-                    branches.push(Enlisted { resource, receipt: Field::take(input)? });
+                    let resource = Wire::decode(input)?;
+                    branches.push(Enlisted { resource, receipt: take_copy(input)? });
                 }
-                let decision = Field::take(input)?;
-                Change::Open { id, branches, decision, is_in_doubt: Field::take(input)? }
+                let decision = Wire::decode(input)?;
+                Change::Open { id, branches, decision, is_in_doubt: Wire::decode(input)? }
             }
-            2 => Change::Decided { id: Field::take(input)?, decision: Field::take(input)? },
-            3 => Change::Ended { id: Field::take(input)?, remembered: Field::take(input)? },
+            2 => Change::Decided { id: Wire::decode(input)?, decision: Wire::decode(input)? },
+            3 => Change::Ended { id: Wire::decode(input)?, remembered: Wire::decode(input)? },
             4 => Change::Checkpoint { log: input.try_get_u64_le()? },
             found => return Err(DecodeError::UnknownKind { field: "record", found }),
         };

@@ -49,7 +49,7 @@ fn a_key_adds_one_job_in_five_minutes() {
     assert_ne!(store.apply(once("other")).unwrap(), first);
     for command in [tick(0, 0), on("q", QueueAction::Purge), tick(1, 300_000)] {
         store.apply(command).unwrap();
-        store = values::decode_snapshot(values::encode_snapshot(store).unwrap()).unwrap();
+        store = internal::decode_snapshot(internal::encode_snapshot(store).unwrap()).unwrap();
         assert_eq!(store.apply(once("q")).unwrap(), first);
     }
     store.apply(tick(2, 1)).unwrap();
@@ -120,17 +120,17 @@ fn commands_answers_and_states_keep_their_bytes() {
     let mut store = QueueStore::default();
     let mut bytes = Vec::new();
     for command in actions.map(|it| on("q", it)).into_iter().chain([tick(0, 9), on("q", receive)]) {
-        let encoded = values::encode_value(&command).unwrap();
-        let answer = store.apply(values::decode_value(&encoded).unwrap());
-        let encoded_answer = values::encode_value(&answer).unwrap();
-        assert_eq!(values::decode_value(&encoded_answer), Ok(answer));
+        let encoded = internal::encode_value(&command).unwrap();
+        let answer = store.apply(internal::decode_value(&encoded).unwrap());
+        let encoded_answer = internal::encode_value(&answer).unwrap();
+        assert_eq!(internal::decode_value(&encoded_answer), Ok(answer));
         bytes.extend([encoded, encoded_answer].concat());
     }
     let stats = store.stats("q");
     assert_eq!([stats.ready, stats.delayed, stats.in_flight, stats.dead], [1; 4]);
     let start = bytes.len();
-    bytes.extend(values::encode_value(&store).unwrap());
+    bytes.extend(internal::encode_value(&store).unwrap());
     let stored = std::fs::read("tests/vectors/coordination/queues_1").unwrap();
     assert_eq!(bytes, stored);
-    assert_eq!(values::decode_value::<QueueStore>(&stored[start..]).unwrap().stats("q"), stats);
+    assert_eq!(internal::decode_value::<QueueStore>(&stored[start..]).unwrap().stats("q"), stats);
 }

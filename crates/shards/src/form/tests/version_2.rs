@@ -72,7 +72,7 @@ fn halts_keep_their_format() {
         Cause::Hang,
         Cause::Diverged,
     ];
-    check(&causes.to_vec(), &[&[5, 1, 2, 3, 4, 5]]);
+    check(&List(causes.to_vec()), &[&[5, 1, 2, 3, 4, 5]]);
     check(&Command::Check { skip_count: 3 }, &[&[2, 0, 1, 3, 0]]);
     check(&Note::Skip { to: 8, at: AT }, &[&[17, 8, 20, 3]]);
     check(&AdminRequest::Skip { range: 2, index: 20, is_forced: true }, &[&[1, 2, 20, 1]]);
@@ -127,7 +127,7 @@ fn vitals_trials_and_statuses_keep_their_format() {
         &Note::Vitals { vitals },
         &[&[12, 11, 12, 5, 2, 0, 1, 4, 60], &[1, 1, 2, 9], &[1, 2], HALT, &[1, 2, 5, 70, 60]],
     );
-    check(&vec![Condition::Working, Condition::Stopping], &[&[2, 1, 3]]);
+    check(&List(vec![Condition::Working, Condition::Stopping]), &[&[2, 1, 3]]);
     check(&Note::Forward { from: 4, to: 6, notes: "n".into() }, &[&[13, 4, 6, 1, b'n']]);
     check(
         &Note::Trial { id: 9, key: "k".into(), command: "c".into() },

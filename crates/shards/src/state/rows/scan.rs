@@ -5,11 +5,12 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use quorate::ClientError;
 use quorate_clocks::Timestamp;
+use quorate_core::Wire;
 use quorate_transactions::percolator::{Read, Response, deletion_in_head};
 
 use super::tombstones::Run;
 use super::{RangeMemory, StoredRows};
-use crate::form::Form as _;
+use crate::form::Varint;
 use crate::page::{PAGE_BYTES, PAGE_KEYS_MAX};
 use crate::state::keys;
 use crate::transactions::key_set::successor;
@@ -83,7 +84,7 @@ impl RangeMemory {
         if let Some((key, lock)) = reserved {
             items = vec![(key, Encoded(Response::Locked(lock)).to_bytes())];
         }
-        Ok((Page { items, next: next.or(next_range) }, rows.meta.horizon).to_bytes())
+        Ok((Page { items, next: next.or(next_range) }, Varint(rows.meta.horizon)).to_bytes())
     }
 
     /// Returns the first key that was not searched, unless that is the end of `keys`.

@@ -1,19 +1,14 @@
 //! The binary format of the requests. A new version of a request takes a new kind.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_clocks::Timestamp;
-use quorate_core::DecodeError;
-use quorate_transactions::percolator::{ClientId, Lock, Owner, Response};
+use quorate_core::{DecodeError, Wire, list, varint};
 
 use super::{
     Decision, Fence, LeaderRequest, LeaderResponse, OnePhaseCommit, RangeCommand, Validation,
     Writer,
 };
-use crate::form::{Foreign, Form};
+use crate::form::{Varint, take_list, take_optional_varint};
 use crate::transactions::key_set::{Footprint, KeySet};
-
-impl Foreign for Response {}
-impl Foreign for Timestamp {}
 
 /// ```text
 /// 1 Reserve     lock: Lock | keys: Vec<Bytes>
@@ -22,47 +17,50 @@ impl Foreign for Timestamp {}
 /// 4 Release     id: u64
 /// 5 Snapshot    keys: Vec<Bytes>
 /// ```
-impl Form for LeaderRequest {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for LeaderRequest {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Reserve { lock, keys } => {
                 out.put_u8(1);
-                lock.write(out);
-                keys.write(out);
+                lock.encode(out);
+                list::put(keys, out);
             }
             Self::Timestamp { wall_nanos, writer } => {
                 out.put_u8(2);
-                wall_nanos.write(out);
-                writer.write(out);
+                varint::put(*wall_nanos, out);
+                writer.encode(out);
             }
             Self::Claim { id, life_millis, keys } => {
                 out.put_u8(3);
-                id.write(out);
-                life_millis.write(out);
-                keys.write(out);
+                varint::put(*id, out);
+                varint::put(*life_millis, out);
+                keys.encode(out);
             }
             Self::Release { id } => {
                 out.put_u8(4);
-                id.write(out);
+                varint::put(*id, out);
             }
             Self::Snapshot { keys } => {
                 out.put_u8(5);
-                keys.write(out);
+                list::put(keys, out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Reserve { lock: Form::read(input)?, keys: Form::read(input)? },
-            2 => Self::Timestamp { wall_nanos: Form::read(input)?, writer: Form::read(input)? },
-            3 => Self::Claim {
-                id: Form::read(input)?,
-                life_millis: Form::read(input)?,
-                keys: Form::read(input)?,
+            1 => Self::Reserve { lock: Wire::decode(input)?, keys: take_list(input)? },
+            2 => Self::Timestamp {
+                wall_nanos: varint::take("wall_nanos", input)?,
+                writer: Wire::decode(input)?,
             },
-            4 => Self::Release { id: Form::read(input)? },
-            5 => Self::Snapshot { keys: Form::read(input)? },
+            3 => Self::Claim {
+                id: varint::take("id", input)?,
+                life_millis: varint::take("life_millis", input)?,
+                keys: Wire::decode(input)?,
+            },
+            4 => Self::Release { id: varint::take("id", input)? },
+            5 => Self::Snapshot { keys: take_list(input)? },
             found => return Err(DecodeError::UnknownKind { field: "LeaderRequest", found }),
         })
     }
@@ -78,49 +76,51 @@ impl Form for LeaderRequest {
 /// 7 Queued        ahead: u64
 /// 8 Released
 /// ```
-impl Form for LeaderResponse {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for LeaderResponse {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Reserved(fence) => {
                 out.put_u8(1);
-                fence.write(out);
+                fence.encode(out);
             }
             Self::Declined => out.put_u8(2),
             Self::ManyRanges { boundary, is_hashed } => {
                 out.put_u8(3);
-                boundary.write(out);
-                is_hashed.write(out);
+                boundary.encode(out);
+                is_hashed.encode(out);
             }
             Self::Timestamp { at, rows } => {
                 out.put_u8(4);
-                at.write(out);
-                rows.write(out);
+                at.encode(out);
+                list::put(rows, out);
             }
             Self::NoTimestamp { has_claims } => {
                 out.put_u8(5);
-                has_claims.write(out);
+                has_claims.encode(out);
             }
             Self::Blocked { key } => {
                 out.put_u8(6);
-                key.write(out);
+                key.encode(out);
             }
             Self::Queued { ahead } => {
                 out.put_u8(7);
-                ahead.write(out);
+                varint::put(*ahead, out);
             }
             Self::Released => out.put_u8(8),
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Reserved(Form::read(input)?),
+            1 => Self::Reserved(Wire::decode(input)?),
             2 => Self::Declined,
-            3 => Self::ManyRanges { boundary: Form::read(input)?, is_hashed: Form::read(input)? },
-            4 => Self::Timestamp { at: Form::read(input)?, rows: Form::read(input)? },
-            5 => Self::NoTimestamp { has_claims: Form::read(input)? },
-            6 => Self::Blocked { key: Form::read(input)? },
-            7 => Self::Queued { ahead: Form::read(input)? },
+            3 => {
+                Self::ManyRanges { boundary: Wire::decode(input)?, is_hashed: Wire::decode(input)? }
+            }
+            4 => Self::Timestamp { at: Wire::decode(input)?, rows: take_list(input)? },
+            5 => Self::NoTimestamp { has_claims: Wire::decode(input)? },
+            6 => Self::Blocked { key: Wire::decode(input)? },
+            7 => Self::Queued { ahead: varint::take("ahead", input)? },
             8 => Self::Released,
             found => return Err(DecodeError::UnknownKind { field: "LeaderResponse", found }),
         })
@@ -131,24 +131,24 @@ impl Form for LeaderResponse {
 /// 20 Commit         commit: OnePhaseCommit
 /// 21 RaiseCeiling   ceiling: Timestamp
 /// ```
-impl Form for RangeCommand {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for RangeCommand {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Commit(commit) => {
                 out.put_u8(20);
-                commit.write(out);
+                commit.encode(out);
             }
             Self::RaiseCeiling { ceiling } => {
                 out.put_u8(21);
-                ceiling.write(out);
+                ceiling.encode(out);
             }
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            20 => Self::Commit(Form::read(input)?),
-            21 => Self::RaiseCeiling { ceiling: Form::read(input)? },
+            20 => Self::Commit(Wire::decode(input)?),
+            21 => Self::RaiseCeiling { ceiling: Wire::decode(input)? },
             found => return Err(DecodeError::UnknownKind { field: "RangeCommand", found }),
         })
     }
@@ -157,20 +157,20 @@ impl Form for RangeCommand {
 /// ```text
 /// fence: Fence | owner: Owner | at: Timestamp | writes: Vec<(Bytes, Option<Bytes>)>
 /// ```
-impl Form for OnePhaseCommit {
-    fn write(&self, out: &mut BytesMut) {
-        self.fence.write(out);
-        self.owner.write(out);
-        self.at.write(out);
-        self.writes.write(out);
+impl Wire for OnePhaseCommit {
+    fn encode(&self, out: &mut BytesMut) {
+        self.fence.encode(out);
+        self.owner.encode(out);
+        self.at.encode(out);
+        list::put(&self.writes, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            fence: Form::read(input)?,
-            owner: Form::read(input)?,
-            at: Form::read(input)?,
-            writes: Form::read(input)?,
+            fence: Wire::decode(input)?,
+            owner: Wire::decode(input)?,
+            at: Wire::decode(input)?,
+            writes: take_list(input)?,
         })
     }
 }
@@ -180,25 +180,25 @@ impl Form for OnePhaseCommit {
 /// 2 Conflict   key: Bytes
 /// 3 Fenced
 /// ```
-impl Form for Decision {
-    fn write(&self, out: &mut BytesMut) {
+impl Wire for Decision {
+    fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Status(status) => {
                 out.put_u8(1);
-                status.write(out);
+                status.encode(out);
             }
             Self::Conflict { key } => {
                 out.put_u8(2);
-                key.write(out);
+                key.encode(out);
             }
             Self::Fenced => out.put_u8(3),
         }
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Status(Form::read(input)?),
-            2 => Self::Conflict { key: Form::read(input)? },
+            1 => Self::Status(Wire::decode(input)?),
+            2 => Self::Conflict { key: Wire::decode(input)? },
             3 => Self::Fenced,
             found => return Err(DecodeError::UnknownKind { field: "Decision", found }),
         })
@@ -208,33 +208,37 @@ impl Form for Decision {
 /// ```text
 /// range: u32 | epoch: u64 | term: u64
 /// ```
-impl Form for Fence {
-    fn write(&self, out: &mut BytesMut) {
-        self.range.write(out);
-        self.epoch.write(out);
-        self.term.write(out);
+impl Wire for Fence {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(u64::from(self.range), out);
+        varint::put(self.epoch, out);
+        self.term.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { range: Form::read(input)?, epoch: Form::read(input)?, term: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            range: varint::take_as("range", input)?,
+            epoch: varint::take("epoch", input)?,
+            term: Wire::decode(input)?,
+        })
     }
 }
 
 /// ```text
 /// claim: Option<u64> | keys: KeySet | validation: Option<Validation>
 /// ```
-impl Form for Writer {
-    fn write(&self, out: &mut BytesMut) {
-        self.claim.write(out);
-        self.keys.write(out);
-        self.validation.write(out);
+impl Wire for Writer {
+    fn encode(&self, out: &mut BytesMut) {
+        self.claim.map(Varint).encode(out);
+        self.keys.encode(out);
+        self.validation.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(Self {
-            claim: Form::read(input)?,
-            keys: Form::read(input)?,
-            validation: Form::read(input)?,
+            claim: take_optional_varint("claim", input)?,
+            keys: Wire::decode(input)?,
+            validation: Wire::decode(input)?,
         })
     }
 }
@@ -242,86 +246,40 @@ impl Form for Writer {
 /// ```text
 /// owner: Owner | keys: Vec<Bytes>
 /// ```
-impl Form for Validation {
-    fn write(&self, out: &mut BytesMut) {
-        self.owner.write(out);
-        self.keys.write(out);
+impl Wire for Validation {
+    fn encode(&self, out: &mut BytesMut) {
+        self.owner.encode(out);
+        list::put(&self.keys, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { owner: Form::read(input)?, keys: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { owner: Wire::decode(input)?, keys: take_list(input)? })
     }
 }
 
 /// ```text
 /// reads: KeySet | writes: KeySet
 /// ```
-impl Form for Footprint {
-    fn write(&self, out: &mut BytesMut) {
-        self.reads.write(out);
-        self.writes.write(out);
+impl Wire for Footprint {
+    fn encode(&self, out: &mut BytesMut) {
+        self.reads.encode(out);
+        self.writes.encode(out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { reads: Form::read(input)?, writes: Form::read(input)? })
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { reads: Wire::decode(input)?, writes: Wire::decode(input)? })
     }
 }
 
 /// ```text
 /// spans: Vec<KeyRange>
 /// ```
-impl Form for KeySet {
-    fn write(&self, out: &mut BytesMut) {
-        self.spans.write(out);
+impl Wire for KeySet {
+    fn encode(&self, out: &mut BytesMut) {
+        list::put(&self.spans, out);
     }
 
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { spans: Form::read(input)? })
-    }
-}
-
-/// ```text
-/// owner: Owner | primary: Option<Bytes> | expires: Timestamp
-/// ```
-impl Form for Lock {
-    fn write(&self, out: &mut BytesMut) {
-        self.owner.write(out);
-        self.primary.write(out);
-        self.expires.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self {
-            owner: Form::read(input)?,
-            primary: Form::read(input)?,
-            expires: Form::read(input)?,
-        })
-    }
-}
-
-/// ```text
-/// start: Timestamp | client: u64
-/// ```
-impl Form for Owner {
-    fn write(&self, out: &mut BytesMut) {
-        self.start.write(out);
-        self.client.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { start: Form::read(input)?, client: Form::read(input)? })
-    }
-}
-
-/// ```text
-/// u64
-/// ```
-impl Form for ClientId {
-    fn write(&self, out: &mut BytesMut) {
-        self.0.write(out);
-    }
-
-    fn read(input: &mut Bytes) -> Result<Self, DecodeError> {
-        u64::read(input).map(Self)
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { spans: take_list(input)? })
     }
 }

@@ -2,10 +2,10 @@
 
 use std::fmt::Debug;
 
+use quorate_core::Wire;
 use quorate_transactions::percolator::ClientId;
 
 use super::*;
-use crate::form::Form;
 
 #[test]
 fn requests_to_a_leader_keep_their_bytes() {
@@ -62,7 +62,7 @@ fn commands_and_decisions_keep_their_bytes() {
 }
 
 #[track_caller]
-fn check<T: Form + Debug + PartialEq>(value: T, stored: &'static [u8]) {
+fn check<T: Wire + Debug + PartialEq>(value: T, stored: &'static [u8]) {
     assert_eq!(value.to_bytes(), stored);
     assert_eq!(T::from_bytes(Bytes::from_static(stored)), Ok(value));
 }
