@@ -2,14 +2,13 @@
 //! folder.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
 use std::io;
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_harness::{Ports, Process};
+use quorate_harness::{Nodes, Ports};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -20,7 +19,7 @@ use super::server::Status;
 /// process ends.
 pub(super) struct Cluster {
     /// First, so that the nodes end before their data is deleted.
-    children: BTreeMap<u64, Process>,
+    children: Nodes,
     pub(super) folder: TempDir,
     peers: BTreeMap<u64, SocketAddr>,
     clients: BTreeMap<u64, SocketAddr>,
@@ -41,7 +40,7 @@ impl Cluster {
         let peers = ids.clone().zip(&mut addresses).collect();
         let clients: BTreeMap<_, _> = ids.zip(addresses).collect();
         let nodes = Link::all(clients.values());
-        let children = BTreeMap::new();
+        let children = Nodes::new(folder.path());
         let mut cluster = Self { folder, peers, clients, nodes, count, children, _ports: ports };
         (1..=count).try_for_each(|id| cluster.start_node(id))?;
         Ok(cluster)
@@ -52,26 +51,18 @@ impl Cluster {
         let peers: Vec<String> = self.peers.iter().map(|(id, at)| format!("{id}={at}")).collect();
         let founders: Vec<String> = (1..=self.count).map(|id| id.to_string()).collect();
         let founders = format!("--founders={}", founders.join(","));
-        let log = File::options().create(true).append(true).open(self.log(id))?;
         let mut command = Command::new(std::env::current_exe()?);
         command
             .args(["node", "--id", &id.to_string(), "--peers", &peers.join(",")])
             .args(["--client", &self.clients[&id].to_string(), "--data"])
             .arg(self.folder.path().join(format!("node-{id}")))
-            .args([if id <= self.count { &founders } else { "--joins" }, "--until-input-ends"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(log);
-        self.children.insert(id, Process::spawn(&mut command)?);
-        Ok(())
+            .args([if id <= self.count { &founders } else { "--joins" }, "--until-input-ends"]);
+        self.children.start(id, &mut command).map_err(io::Error::other)
     }
 
     /// Kills a node with SIGKILL, and waits until the process has ended.
     pub(super) fn kill(&mut self, id: u64) -> io::Result<()> {
-        match self.children.remove(&id) {
-            Some(mut child) => child.kill(),
-            None => Ok(()),
-        }
+        self.children.kill(&[id]).map_err(io::Error::other)
     }
 
     pub(super) async fn statuses(&self) -> Vec<Status> {
@@ -94,12 +85,7 @@ impl Cluster {
 
     /// Returns the log output of all nodes.
     pub(super) fn logs(&self) -> String {
-        let logs = self.peers.keys().map(|&id| fs::read_to_string(self.log(id)));
-        logs.map(Result::unwrap_or_default).collect()
-    }
-
-    fn log(&self, id: u64) -> std::path::PathBuf {
-        self.folder.path().join(format!("node-{id}.log"))
+        self.peers.keys().map(|&id| self.children.log(id)).collect()
     }
 }
 

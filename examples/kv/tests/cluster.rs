@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::Duration;
 
-use quorate_harness::{Ports, Process};
+use quorate_harness::{Nodes, Ports, Process};
 use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
 
@@ -18,7 +18,7 @@ pub(crate) struct Cluster {
     pub(crate) folder: TempDir,
     pub(crate) peers: BTreeMap<u64, SocketAddr>,
     pub(crate) clients: BTreeMap<u64, SocketAddr>,
-    children: BTreeMap<u64, Process>,
+    pub(crate) children: Nodes,
     _ports: Ports,
 }
 
@@ -29,7 +29,7 @@ impl Cluster {
         let peers = (1..=count).zip(&mut addresses).collect();
         let clients = (1..=count).zip(addresses).collect();
         let folder = tempfile::tempdir()?;
-        let children = BTreeMap::new();
+        let children = Nodes::new(folder.path());
         Ok(Self { folder, peers, clients, children, _ports: ports })
     }
 
@@ -59,15 +59,12 @@ impl Cluster {
 
     /// Runs `command` as the node `id`.
     pub(crate) fn spawn(&mut self, id: u64, mut command: Command) -> Result {
-        let log = fs::File::options().create(true).append(true).open(self.log(id))?;
-        command.arg("--until-input-ends").stdin(Stdio::piped()).stderr(log);
-        self.children.insert(id, Process::spawn(&mut command)?);
-        Ok(())
+        Ok(self.children.start(id, command.arg("--until-input-ends"))?)
     }
 
     /// Kills a node, as `kill -9` does.
     pub(crate) fn kill(&mut self, id: u64) -> Result {
-        let mut child = self.children.remove(&id).ok_or("the node does not run")?;
+        let mut child = self.children.release(id).ok_or("the node does not run")?;
         Ok(child.kill()?)
     }
 
@@ -128,18 +125,16 @@ impl Cluster {
         }
         Err("there is no leader".into())
     }
-
-    pub(crate) fn log(&self, id: u64) -> PathBuf {
-        self.folder.path().join(format!("{id}.log"))
-    }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        self.children.clear();
+        for id in self.children.running() {
+            self.children.release(id);
+        }
         if std::thread::panicking() {
             for id in self.peers.keys() {
-                eprintln!("{}", fs::read_to_string(self.log(*id)).unwrap_or_default());
+                eprintln!("{}", self.children.log(*id));
             }
         }
     }

@@ -297,7 +297,7 @@ fn a_node_with_a_damaged_log_does_not_start() -> Result {
     fs::write(data.join(name), torn)?;
     cluster.start_node(1)?;
     assert_eq!(cluster.get("key-19")?, "value");
-    let message = fs::read_to_string(cluster.log(1))?;
+    let message = cluster.children.log(1);
     assert!(message.contains("cut a torn tail of"), "{message}");
     Ok(())
 }

@@ -5,6 +5,7 @@ pub mod campaign;
 mod daemon;
 mod directories;
 mod mount;
+mod nodes;
 pub mod open_files;
 mod parent;
 mod ports;
@@ -20,6 +21,7 @@ pub mod wait_async;
 
 pub use directories::copy_directory;
 pub use mount::Mount;
+pub use nodes::Nodes;
 pub use parent::{end_with_parent, follow_parent};
 pub use ports::{Ports, free_port};
 pub use process::Process;

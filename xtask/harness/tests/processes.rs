@@ -98,3 +98,21 @@ fn six_threads_open_200_files_each() {
         }
     });
 }
+
+#[test]
+fn a_kill_hides_no_crash_of_another_node() {
+    let logs = tempfile::tempdir().unwrap();
+    let mut nodes = quorate_harness::Nodes::new(logs.path());
+    let mut start = |id, script| nodes.start(id, Command::new("sh").args(["-c", script])).unwrap();
+    start(1, "read line");
+    start(2, "read line");
+    start(3, "echo out of memory; exit 7");
+
+    let report = wait::until(30, || nodes.kill(&[]).err().ok_or_else(String::new));
+    assert!(report.unwrap().ends_with("7:\nout of memory"));
+    assert!(nodes.kill(&[1]).is_err());
+
+    nodes.release(3);
+    assert_eq!(nodes.kill(&[1]), Ok(()));
+    assert_eq!(nodes.running(), [2]);
+}

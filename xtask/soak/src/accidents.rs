@@ -31,7 +31,7 @@ pub(crate) async fn roll_back(cluster: &mut Cluster, node: NodeId) -> Outcome<()
     let mut process = cluster.spawn(node)?;
     let supervise = async |cluster: &Cluster| {
         // After any other end, the wait runs out.
-        if process.try_wait()?.is_some() && has_ended_with(cluster, node, "is an old copy")? {
+        if process.try_wait()?.is_some() && has_ended_with(cluster, node, "is an old copy") {
             process = cluster.spawn(node)?;
         }
         if let Some(missing) = set_aside.iter().find(|directory| !directory.exists()) {
@@ -55,7 +55,7 @@ pub(crate) async fn delete_log(
     directory: &Path,
 ) -> Outcome<()> {
     let process = cluster.release(node);
-    let output_offset = cluster.site.output(node)?.len();
+    let output_offset = cluster.processes.log(node.0).len();
     for segment in segments_in(directory)? {
         // The node may have deleted its oldest segment meanwhile.
         _ = fs::remove_file(segment);
@@ -74,7 +74,7 @@ pub(crate) async fn corrupt_log(
     directory: &Path,
 ) -> Outcome<()> {
     cluster.kill(&[node])?;
-    let output_offset = cluster.site.output(node)?.len();
+    let output_offset = cluster.processes.log(node.0).len();
     let oldest = segments_in(directory)?.into_iter().min().ok_or("the log has no segment")?;
     flip_bit(&oldest)?;
 
@@ -102,8 +102,8 @@ pub(crate) async fn swap_directories(cluster: &mut Cluster, nodes: [NodeId; 2]) 
         let mut process = cluster.spawn(node)?;
         let ending = async |_: &Cluster| Ok(process.try_wait()?.ok_or("it still runs")?);
         let status = cluster.retry("the refusal of a foreign directory", ending).await?;
-        let names_owner = has_ended_with(cluster, node, "has the data of")?
-            || has_ended_with(cluster, node, "belongs to")?;
+        let names_owner = has_ended_with(cluster, node, "has the data of")
+            || has_ended_with(cluster, node, "belongs to");
         if status.success() || !names_owner {
             return Err(cluster.ended(node, status));
         }
@@ -121,17 +121,16 @@ async fn await_report(
     phrase: &str,
 ) -> Outcome<()> {
     let search = async |cluster: &Cluster| {
-        let output = cluster.site.output(node)?;
-        let has_reported = String::from_utf8_lossy(&output[output_offset..]).contains(phrase);
+        let output = cluster.processes.log(node.0);
+        let has_reported = output.get(output_offset..).is_some_and(|new| new.contains(phrase));
         if has_reported { Ok(()) } else { Err(format!("{node} has not said `{phrase}`").into()) }
     };
     cluster.retry("the report of an accident", search).await
 }
 
-fn has_ended_with(cluster: &Cluster, node: NodeId, phrase: &str) -> Outcome<bool> {
-    let output = cluster.site.output(node)?;
-    let output = String::from_utf8_lossy(&output);
-    Ok(output.lines().rfind(|line| line.contains("FAILED")).is_some_and(|it| it.contains(phrase)))
+fn has_ended_with(cluster: &Cluster, node: NodeId, phrase: &str) -> bool {
+    let output = cluster.processes.log(node.0);
+    output.lines().rfind(|line| line.contains("FAILED")).is_some_and(|it| it.contains(phrase))
 }
 
 fn flip_bit(segment: &Path) -> Outcome<()> {

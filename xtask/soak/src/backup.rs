@@ -32,7 +32,7 @@ pub(crate) async fn take_and_restore(
     let addresses = cluster.free_addresses();
     let settings = site.configure(RESTORED, &BTreeMap::from([(RESTORED, addresses)]), &[])?;
     quorate::restore(&Config::from_file(&settings)?, File::open(&path)?)?;
-    let mut process = site.start(RESTORED, &settings)?;
+    let mut process = cluster.processes.spawn(RESTORED.0, &mut site.command(&settings)?)?;
     let client = Client::new(site.target, site.client_config(Right::Reader, &[addresses.clients]))?;
     let read_all =
         async |_: &Cluster| Ok(try_join_all((0..KEYS).map(|key| client.read(key))).await?);

@@ -7,7 +7,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use quorate::{Client, NodeId, Right, Status};
-use quorate_harness::{Ports, Process, Signal};
+use quorate_harness::{Nodes, Ports, Process, Signal};
 use tokio::time::{sleep, timeout};
 
 use crate::member::SHARDS_PART;
@@ -18,7 +18,7 @@ pub(crate) struct Cluster {
     pub(crate) site: Site,
     members: BTreeMap<NodeId, Addresses>,
     /// An end of one of these processes fails the run.
-    processes: BTreeMap<NodeId, Process>,
+    pub(crate) processes: Nodes,
     ports: Ports,
     last_id: u64,
 }
@@ -27,9 +27,9 @@ impl Cluster {
     /// Starts the founders.
     pub(crate) fn found(site: Site) -> Outcome<Self> {
         let mut cluster = Self {
+            processes: Nodes::new(&site.root),
             site,
             members: BTreeMap::new(),
-            processes: BTreeMap::new(),
             ports: Ports::reserve(2 * PORT_PAIRS)?,
             last_id: 0,
         };
@@ -54,26 +54,17 @@ impl Cluster {
 
     /// Kills all of `nodes` before it waits for one of them.
     pub(crate) fn kill(&mut self, nodes: &[NodeId]) -> Outcome<()> {
-        for &node in nodes {
-            self.signal(node, Signal::Kill)?;
-        }
-        for &node in nodes {
-            let status = self.release(node).wait()?;
-            if !Signal::Kill.has_caused(status) {
-                return Err(self.ended(node, status));
-            }
-        }
-        Ok(())
+        Ok(self.processes.kill(&Vec::from_iter(nodes.iter().map(|node| node.0)))?)
     }
 
     /// Returns the process of `node`, whose end is then no failure.
     pub(crate) fn release(&mut self, node: NodeId) -> Process {
-        self.processes.remove(&node).expect("a fault takes only nodes that run")
+        self.processes.release(node.0).expect("a fault takes only nodes that run")
     }
 
     /// Watches a process that [`spawn`](Self::spawn) has returned.
     pub(crate) fn adopt(&mut self, node: NodeId, process: Process) {
-        self.processes.insert(node, process);
+        self.processes.adopt(node.0, process);
     }
 
     /// Deletes a member that was removed, and whose process has ended.
@@ -120,25 +111,21 @@ impl Cluster {
     }
 
     pub(crate) fn check_processes(&mut self) -> Outcome<()> {
-        for (&node, process) in &mut self.processes {
-            if let Some(status) = process.try_wait()? {
-                return Err(self.ended(node, status));
-            }
-        }
-        Ok(())
+        Ok(self.processes.ensure_running()?)
     }
 
     /// Starts a process of `node`, whose end is no failure.
     pub(crate) fn spawn(&self, node: NodeId) -> Outcome<Process> {
-        self.site.start(node, &self.site.configure(node, &self.members, &[])?)
+        let settings = self.site.configure(node, &self.members, &[])?;
+        Ok(self.processes.spawn(node.0, &mut self.site.command(&settings)?)?)
     }
 
     pub(crate) fn signal(&self, node: NodeId, signal: Signal) -> Outcome<()> {
-        Ok(self.processes[&node].signal(signal)?)
+        Ok(self.processes.signal(node.0, signal)?)
     }
 
     pub(crate) fn process_id(&self, node: NodeId) -> u32 {
-        self.processes[&node].id()
+        self.processes.process(node.0).expect("a measured node runs").id()
     }
 
     pub(crate) fn members(&self) -> Vec<NodeId> {
@@ -182,11 +169,7 @@ impl Cluster {
     }
 
     pub(crate) fn ended(&self, node: NodeId, status: ExitStatus) -> Error {
-        let output = self.site.output(node).unwrap_or_default();
-        let output = String::from_utf8_lossy(&output);
-        let lines = Vec::from_iter(output.lines());
-        let tail = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
-        format!("{node} has ended by itself, with {status}:\n{tail}").into()
+        self.processes.report_end(node.0, status).into()
     }
 
     pub(crate) async fn check_health(&self, node: NodeId) -> Outcome<()> {
@@ -201,8 +184,7 @@ impl Cluster {
 
     fn start_with(&mut self, node: NodeId, founders: &[NodeId]) -> Outcome<()> {
         let settings = self.site.configure(node, &self.members, founders)?;
-        self.processes.insert(node, self.site.start(node, &settings)?);
-        Ok(())
+        Ok(self.processes.start(node.0, &mut self.site.command(&settings)?)?)
     }
 
     async fn check_handle(&self, admin: &Client<()>) -> Outcome<()> {
@@ -249,5 +231,3 @@ const PORT_PAIRS: usize = 16;
 const PATIENCE: Duration = Duration::from_secs(120);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-const SHOWN_LINES: usize = 10;

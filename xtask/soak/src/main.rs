@@ -108,10 +108,9 @@ fn run_all(arguments: &Arguments, seed: u64) -> Outcome<()> {
     let seed = format!("--seed={seed}");
     let start = |target: Target| {
         let name = target.to_string();
-        process::start(
-            &[&name, &minutes, &seed, &"--directory", &arguments.directory],
-            Stdio::inherit(),
-        )
+        let mut command =
+            process::command(&[&name, &minutes, &seed, &"--directory", &arguments.directory])?;
+        quorate_harness::Process::spawn(command.stdin(Stdio::null()))
     };
     let mut has_passed = true;
     for mut process in [start(Target::Node)?, start(Target::Shards)?, start(Target::Host)?] {

@@ -1,24 +1,22 @@
 //! Children that end with their parent even while they are suspended.
 
 use std::ffi::OsStr;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::{env, io};
 
-use quorate_harness::Process;
-
-/// Starts this program again. Only the main thread may call this, because Linux ends the child with
-/// the thread that has started it.
-pub(crate) fn start(arguments: &[&dyn AsRef<OsStr>], errors: Stdio) -> io::Result<Process> {
+/// Returns a command that runs this program again. Only the main thread may start it, because Linux
+/// ends the child with the thread that has started it.
+pub(crate) fn command(arguments: &[&dyn AsRef<OsStr>]) -> io::Result<Command> {
     let mut command = Command::new(env::current_exe()?);
     command.args(arguments).env(PARENT, std::process::id().to_string());
     // Each arena of glibc keeps its own peak. With one for each thread, resident memory creeps up
     // for a long time without any leak.
     command.env("MALLOC_ARENA_MAX", "1");
-    Process::spawn(command.stdin(Stdio::null()).stderr(errors))
+    Ok(command)
 }
 
-/// Lets the kernel kill this process when its parent ends, if [`start`] has started it. A suspended
-/// process could not notice the end of its parent by itself.
+/// Lets the kernel kill this process when its parent ends, if it comes from [`command`]. A
+/// suspended process could not notice the end of its parent by itself.
 #[cfg(target_os = "linux")]
 pub(crate) fn end_with_parent() -> io::Result<()> {
     use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::{self, File};
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, io};
 
 use quorate::{ClientConfig, NodeId, Right, TlsConfig};
-use quorate_harness::Process;
 
 use crate::member::{NODE_PART, SHARDS_PART, TALLY_EXTENSION};
 use crate::process;
@@ -72,10 +71,9 @@ impl Site {
         Ok(path)
     }
 
-    /// Starts the process of `node`, which appends to the output of its earlier ones.
-    pub(crate) fn start(&self, node: NodeId, settings: &Path) -> Outcome<Process> {
-        let log = File::options().create(true).append(true).open(self.log(node))?;
-        Ok(process::start(&[&self.target.to_string(), &"--member", &settings], log.into())?)
+    /// Returns the command that runs a node with these `settings`.
+    pub(crate) fn command(&self, settings: &Path) -> io::Result<Command> {
+        process::command(&[&self.target.to_string(), &"--member", &settings])
     }
 
     /// Runs the `quorate` tool as an administrator of the cluster at `addresses`.
@@ -113,15 +111,6 @@ impl Site {
             Target::Node | Target::Shards => vec![data],
             Target::Host => vec![data.join(SHARDS_PART), data.join(NODE_PART)],
         }
-    }
-
-    /// Returns what the processes of `node` have printed.
-    pub(crate) fn output(&self, node: NodeId) -> io::Result<Vec<u8>> {
-        fs::read(self.log(node))
-    }
-
-    fn log(&self, node: NodeId) -> PathBuf {
-        self.root.join(format!("{node}.log"))
     }
 
     fn certificates(&self) -> PathBuf {

@@ -2,12 +2,11 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use quorate_harness::postgres::Server;
-use quorate_harness::{Ports, Process, Signal, wait};
+use quorate_harness::{Nodes, Ports, Signal, wait};
 use serde::Deserialize;
 
 use super::entry_point::{EntryPoint, KV, Kind};
@@ -17,7 +16,9 @@ use super::program::Program;
 /// Nodes that are numbered from 1. Dropping it kills all of them.
 pub(super) struct Cluster<'a> {
     /// First, so that the nodes end before their database.
-    running: BTreeMap<u64, Node<'a>>,
+    processes: RefCell<Nodes>,
+    /// The program of each node that runs.
+    programs: BTreeMap<u64, Program<'a>>,
     /// The entry point that gets the requests.
     pub(super) entry_point: EntryPoint,
     /// The parent of the directories and the output of the nodes.
@@ -27,11 +28,6 @@ pub(super) struct Cluster<'a> {
     ports: BTreeMap<u64, Ports>,
     /// If set, the ports for peers, in the order of the nodes.
     fixed_ports: Option<Ports>,
-}
-
-struct Node<'a> {
-    program: Program<'a>,
-    process: RefCell<Process>,
 }
 
 /// The part of the status that all programs with Raft print.
@@ -51,7 +47,8 @@ impl<'a> Cluster<'a> {
 
         files::create_directory(directory)?;
         Ok(Some(Self {
-            running: BTreeMap::new(),
+            processes: RefCell::new(Nodes::new(directory)),
+            programs: BTreeMap::new(),
             entry_point,
             directory: directory.to_owned(),
             database,
@@ -113,36 +110,37 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) fn signal(&self, node: u64, signal: Signal) -> Result<(), String> {
-        self.running[&node].process.borrow().signal(signal).map_err(|error| error.to_string())
+        self.processes.borrow().signal(node, signal)
     }
 
     /// Returns the last line that `node` has printed, if it has ended by itself.
-    pub(super) fn last_words(&self, node: u64) -> Result<Option<String>, String> {
-        let ended = self.running[&node].process.borrow_mut().try_wait();
-        if ended.map_err(|error| error.to_string())?.is_none() {
-            return Ok(None);
-        }
-        Ok(Some(files::read(&self.log(node))?.lines().last().unwrap_or_default().to_owned()))
+    pub(super) fn last_words(&self, node: u64) -> Option<String> {
+        let mut processes = self.processes.borrow_mut();
+        processes.exit_status(node)?;
+        Some(processes.log(node).lines().last().unwrap_or_default().to_owned())
     }
 
     /// Kills a node, and waits until its process has ended.
     pub(super) fn kill(&mut self, node: u64) {
-        self.running.remove(&node);
+        self.processes.get_mut().release(node);
+        self.programs.remove(&node);
     }
 
     pub(super) fn kill_all(&mut self) {
-        self.running.clear();
+        for node in self.nodes() {
+            self.kill(node);
+        }
     }
 
     /// Sends a request to one node, with the client of its version.
     pub(super) fn request(&self, node: u64, words: &[&str]) -> Result<String, String> {
-        let program = Program { entry_point: self.entry_point, ..self.running[&node].program };
+        let program = Program { entry_point: self.entry_point, ..self.programs[&node] };
         program.request(&self.endpoint(node), words)
     }
 
     /// Repeats a request until a node accepts it. The lowest node is asked first.
     pub(super) fn insist(&self, words: &[&str]) -> Result<String, String> {
-        let mut nodes = self.running.keys().cycle();
+        let mut nodes = self.programs.keys().cycle();
         self.retry(|| self.request(*nodes.next().ok_or("no node runs")?, words))
     }
 
@@ -186,7 +184,7 @@ impl<'a> Cluster<'a> {
 
     /// Returns the running nodes.
     pub(super) fn nodes(&self) -> Vec<u64> {
-        self.running.keys().copied().collect()
+        self.programs.keys().copied().collect()
     }
 
     /// Returns the address of a node for clients.
@@ -233,23 +231,12 @@ impl<'a> Cluster<'a> {
         program: Program<'a>,
         mut command: Command,
     ) -> Result<(), String> {
-        let fail = |error| format!("n{node} cannot be started: {error}");
-        let log = File::options().create(true).append(true).open(self.log(node)).map_err(fail)?;
-        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log);
-        let process = RefCell::new(Process::spawn(&mut command).map_err(fail)?);
-        self.running.insert(node, Node { program, process });
-        Ok(())
+        self.programs.insert(node, program);
+        self.processes.get_mut().start(node, &mut command)
     }
 
     fn check_running(&self) -> Result<(), String> {
-        for (id, node) in &self.running {
-            let ended = node.process.borrow_mut().try_wait().map_err(|error| error.to_string())?;
-            if let Some(status) = ended {
-                let output = files::read(&self.log(*id))?;
-                return Err(format!("n{id} has ended with {}: {status}\n{output}", node.program));
-            }
-        }
-        Ok(())
+        self.processes.borrow_mut().ensure_running()
     }
 
     pub(super) fn peer_address(&self, node: u64) -> String {
@@ -257,10 +244,6 @@ impl<'a> Cluster<'a> {
             Some(ports) => ports.addresses()[node as usize - 1].to_string(),
             None => self.ports[&node].addresses()[PEER_PORT].to_string(),
         }
-    }
-
-    fn log(&self, node: u64) -> PathBuf {
-        self.directory.join(format!("n{node}.log"))
     }
 }
 

@@ -22,7 +22,9 @@ pub(super) fn update(root: &Path, tree: &Tree) -> Result<(), String> {
 /// Runs the scenes, which compare or redraw their pictures.
 pub(super) fn run_scenes(root: &Path, redraws: bool) -> Result<(), String> {
     let mut command = shell::cargo(root);
-    command.args(["test", "--quiet", "-p", "quorate-book"]).env_remove("REDRAW");
+    command
+        .args(["test", "--quiet", "-p", "quorate-book", "--features", "examples"])
+        .env_remove("REDRAW");
     if redraws {
         command.env("REDRAW", "1");
     }

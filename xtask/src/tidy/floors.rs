@@ -49,7 +49,7 @@ fn check_module(path: &str, text: &str, findings: &mut Vec<String>) {
     let code: Vec<_> = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
     let mut code = code.join("\n");
     if !inside.contains('/') {
-        code = code.replace("\nuse super::", "\nuse crate::");
+        code = format!("\n{code}").replace("\nuse super::", "\nuse crate::");
     }
     for to in code.split(root).skip(1).flat_map(first_segments) {
         if to != from && floor_of(MODULES, to).is_some_and(|other| other >= floor) {

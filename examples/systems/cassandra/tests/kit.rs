@@ -233,7 +233,7 @@ impl Cassandra {
     }
 
     fn reports(&self, id: u64) -> String {
-        fs::read_to_string(self.cluster.directory(id).with_extension("log")).unwrap()
+        self.cluster.log(id)
     }
 
     fn http_address(&self, id: u64) -> String {
@@ -245,8 +245,7 @@ impl Drop for Cassandra {
     fn drop(&mut self) {
         if std::thread::panicking() {
             for id in 1..=self.nodes {
-                let log = self.cluster.directory(id).with_extension("log");
-                eprintln!("{}", fs::read_to_string(log).unwrap_or_default());
+                eprintln!("{}", self.cluster.log(id));
             }
         }
     }

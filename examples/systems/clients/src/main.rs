@@ -13,7 +13,6 @@ mod install;
 mod kafka;
 mod patroni;
 mod process;
-mod processes;
 mod report;
 mod scripts;
 mod shop;

@@ -86,10 +86,6 @@ impl Process {
         self.child.signal(signal).map_err(|error| format!("{}: {error}", self.name))
     }
 
-    pub(crate) fn id(&self) -> u32 {
-        self.child.id()
-    }
-
     /// Returns the standard output so far.
     pub(crate) fn stdout(&self) -> Result<String, String> {
         files::read(&self.stdout)

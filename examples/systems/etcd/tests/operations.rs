@@ -93,10 +93,9 @@ async fn a_whole_snapshot_starts_a_new_cluster_with_higher_revisions() {
     fs::remove_dir_all(restored.directory(1)).unwrap();
     restored.start(1, &arguments).unwrap();
     let alone = Client::new(restored.address(1));
-    let log = restored.directory(1).with_extension("log");
     let answer = alone.status().await;
     assert!(answer.is_err(), "{answer:?}");
-    until(async || fs::read_to_string(&log).unwrap().contains("again without --restore")).await;
+    until(async || restored.log(1).contains("again without --restore")).await;
 
     fs::remove_dir_all(restored.directory(1)).unwrap();
     restored.start(1, &[]).unwrap();

@@ -173,8 +173,7 @@ impl Kafka {
 
     /// Waits until a broker has written `words` to its standard error.
     pub(crate) async fn wait_for_report(&self, id: u64, words: &str) {
-        let file = self.cluster.directory(id).with_extension("log");
-        eventually(async || std::fs::read_to_string(&file).unwrap().find(words)).await;
+        eventually(async || self.cluster.log(id).find(words)).await;
     }
 
     /// Returns the directories of the partitions at a broker.

@@ -102,7 +102,7 @@ async fn the_newer_group_protocol_is_refused_with_its_remedy_and_reported_once()
     }
 
     kafka.wait_for_report(1, remedy).await;
-    let log = std::fs::read_to_string(kafka.cluster.directory(1).with_extension("log")).unwrap();
+    let log = kafka.cluster.log(1);
     assert_eq!(log.matches(remedy).count(), 1);
 }
 

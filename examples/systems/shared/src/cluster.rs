@@ -1,32 +1,25 @@
 //! The nodes of a system as child processes, and their faults.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
-use quorate_harness::{Process, Signal, open_files};
+use quorate_harness::{Nodes, Signal, open_files};
 use tempfile::TempDir;
 
 use crate::{Failure, Ports, say};
 
 /// Processes on loopback, for demos and tests. Dropping it ends them, and removes their data.
 ///
-/// The methods panic for an id that is no node of the cluster.
+/// The methods for addresses panic for an id that is no node of the cluster.
 #[derive(Debug)]
 pub struct Cluster {
     program: PathBuf,
-    nodes: BTreeMap<u64, Node>,
+    processes: Nodes,
+    /// For each node, its port for peers and that for clients.
+    ports: BTreeMap<u64, Ports>,
     root: TempDir,
-}
-
-#[derive(Debug)]
-struct Node {
-    process: Option<Process>,
-    /// The port for peers, and that for clients.
-    ports: Ports,
 }
 
 impl Cluster {
@@ -44,8 +37,9 @@ impl Cluster {
         open_files::raise_limit();
 
         let root = TempDir::with_prefix("quorate-cluster")?;
-        let mut cluster =
-            Self { program: program.as_ref().to_owned(), nodes: BTreeMap::new(), root };
+        let program = program.as_ref().to_owned();
+        let processes = Nodes::new(root.path());
+        let mut cluster = Self { program, processes, ports: BTreeMap::new(), root };
         for id in 1..=count {
             cluster.add(id, Ports::reserve(2)?);
         }
@@ -70,7 +64,7 @@ impl Cluster {
 
     /// Adds a node without starting it. The first of `ports` is for peers, the second for clients.
     pub fn add(&mut self, id: u64, ports: Ports) {
-        self.nodes.insert(id, Node { process: None, ports });
+        self.ports.insert(id, ports);
     }
 
     /// Lets each later start of a node run `program`, such as another version.
@@ -84,7 +78,7 @@ impl Cluster {
     ///
     /// If the node ends instead. The error has its output.
     pub fn start(&mut self, id: u64, arguments: &[&str]) -> Result<(), Failure> {
-        let all = Vec::from_iter(self.nodes.keys().copied());
+        let all = Vec::from_iter(self.ports.keys().copied());
         self.start_with_peers(id, &all, arguments)
     }
 
@@ -102,23 +96,14 @@ impl Cluster {
         self.kill(id);
         let peer = |id: &u64| format!("{id:x}={}", self.peer_address(*id));
         let peers: Vec<String> = peers.iter().map(peer).collect();
-        let log = self.directory(id).with_extension("log");
+        self.processes.clear_log(id);
         let mut command = Command::new(&self.program);
         command
             .args(["--child", "--id", &format!("{id:x}"), "--peers", &peers.join(",")])
             .args(["--listen", &self.address(id).to_string(), "--data"])
             .arg(self.directory(id))
-            .args(arguments)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(File::create(&log)?);
-
-        let process = self.node(id).process.insert(Process::spawn(&mut command)?);
-        // The recovery of a large directory takes its time.
-        if process.read_line_within(Duration::MAX).is_err() {
-            return Err(std::fs::read_to_string(log)?.into());
-        }
-        Ok(())
+            .args(arguments);
+        Ok(self.processes.start_and_wait(id, &mut command)?)
     }
 
     /// Kills all nodes, and then starts them again.
@@ -127,7 +112,7 @@ impl Cluster {
     ///
     /// If a node does not start.
     pub fn restart_all(&mut self, arguments: &[&str]) -> Result<(), Failure> {
-        let ids = Vec::from_iter(self.nodes.keys().copied());
+        let ids = Vec::from_iter(self.ports.keys().copied());
         for &id in &ids {
             self.kill(id);
         }
@@ -136,19 +121,19 @@ impl Cluster {
 
     /// Ends a node as `kill -9` does, if it runs.
     pub fn kill(&mut self, id: u64) {
-        self.node(id).process = None;
+        self.processes.release(id);
     }
 
     /// Asks a node to stop by SIGTERM, and waits for it. Returns whether it has ended with 0.
     pub fn stop(&mut self, id: u64) -> bool {
         self.signal(id, Signal::Terminate);
-        let Some(mut process) = self.node(id).process.take() else { return false };
+        let Some(mut process) = self.processes.release(id) else { return false };
         process.wait().is_ok_and(|status| status.success())
     }
 
     /// Returns the exit code of a node that has ended by itself.
     pub fn exit_code(&mut self, id: u64) -> Option<i32> {
-        self.node(id).process.as_mut()?.try_wait().ok()??.code()
+        self.processes.exit_status(id)?.code()
     }
 
     /// Suspends a node by SIGSTOP. Its connections stay open.
@@ -164,19 +149,19 @@ impl Cluster {
     /// Returns the address of a node for clients.
     #[must_use]
     pub fn address(&self, id: u64) -> SocketAddr {
-        self.nodes[&id].ports.addresses()[1]
+        self.ports[&id].addresses()[1]
     }
 
     /// Returns the address of a node for its peers, and for the tool `quorate`.
     #[must_use]
     pub fn peer_address(&self, id: u64) -> SocketAddr {
-        self.nodes[&id].ports.addresses()[0]
+        self.ports[&id].addresses()[0]
     }
 
     /// Returns the standard error of a node since its last start.
     #[must_use]
     pub fn log(&self, id: u64) -> String {
-        std::fs::read_to_string(self.directory(id).with_extension("log")).unwrap_or_default()
+        self.processes.log(id)
     }
 
     /// Returns the directory of a node.
@@ -188,23 +173,17 @@ impl Cluster {
     /// Returns the memory of a running node. Only Linux tells it.
     #[must_use]
     pub fn resident_bytes(&self, id: u64) -> Option<u64> {
-        self.nodes[&id].process.as_ref()?.resident_bytes()
+        self.processes.process(id).ok()?.resident_bytes()
     }
 
     /// Returns how much a running node has read from files. Only Linux tells it.
     #[must_use]
     pub fn read_bytes(&self, id: u64) -> Option<u64> {
-        self.nodes[&id].process.as_ref()?.read_bytes()
-    }
-
-    fn node(&mut self, id: u64) -> &mut Node {
-        self.nodes.get_mut(&id).expect("the id is that of a node")
+        self.processes.process(id).ok()?.read_bytes()
     }
 
     fn signal(&self, id: u64, signal: Signal) {
-        if let Some(process) = &self.nodes[&id].process {
-            // This fails only if the node has ended.
-            _ = process.signal(signal);
-        }
+        // This fails only if the node has ended.
+        _ = self.processes.signal(id, signal);
     }
 }

@@ -5,7 +5,7 @@ use std::io::BufReader;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use quorate::host::{self, PartConfig};
+use quorate::host::PartConfig;
 use quorate::{Config, Host, HostConfig};
 use quorate_transport::Tokio;
 use tokio::net::TcpListener;

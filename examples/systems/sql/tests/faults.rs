@@ -56,7 +56,7 @@ async fn a_cluster_keeps_its_data_and_refuses_the_other_clock() {
     let log = "CREATE TABLE log (n int); INSERT INTO log VALUES (1), (1)";
     connect(&cluster, 1).await.run(log).await;
     cluster.start(1, &["--clock", "bound", "--log-level", "error"]).unwrap();
-    let refusal = eventually(async || Some(output(&cluster, 1)).filter(|it| it.ends_with('\n')));
+    let refusal = eventually(async || Some(cluster.log(1)).filter(|it| it.ends_with('\n')));
     let refusal = refusal.await;
     assert!(refusal.starts_with("error: n1: check --clock") && refusal.contains("`hybrid`"));
     assert_eq!(refusal.lines().count(), 1);
@@ -73,12 +73,11 @@ async fn a_cluster_keeps_its_data_and_refuses_the_other_clock() {
 #[tokio::test]
 async fn a_node_reports_the_loss_of_its_majority_and_its_return() {
     let mut cluster = start(2, &[]).await;
-    let known = output(&cluster, 1).len();
+    let known = cluster.log(1).len();
     cluster.kill(2);
-    eventually(async || output(&cluster, 1)[known..].contains("n1: not ready: ").then_some(()))
-        .await;
+    eventually(async || cluster.log(1)[known..].contains("n1: not ready: ").then_some(())).await;
     cluster.start(2, &[]).unwrap();
-    eventually(async || output(&cluster, 1).ends_with("n1: ready\n").then_some(())).await;
+    eventually(async || cluster.log(1).ends_with("n1: ready\n").then_some(())).await;
 }
 
 #[test]
@@ -123,10 +122,6 @@ async fn lose_answer(first: &str, last: &str, waits: u32) {
 }
 
 /// Returns the standard error of a node.
-fn output(cluster: &Cluster, id: u64) -> String {
-    std::fs::read_to_string(cluster.directory(id).with_extension("log")).unwrap()
-}
-
 async fn counter(cluster: &Cluster) -> u64 {
     insist(cluster.address(1), READ).await.value().unwrap().parse().unwrap()
 }

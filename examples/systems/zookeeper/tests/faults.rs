@@ -1,6 +1,5 @@
 //! Clusters whose nodes are killed and suspended.
 
-use std::fs::read_to_string;
 use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 
@@ -46,9 +45,7 @@ async fn without_a_majority_no_write_is_answered_and_no_session_ends() {
     assert!(client.call(create("/a", "", 0)).await.is_err());
     let is_refusing = |answer: String| answer.contains("not currently serving").then_some(());
     eventually(async || is_refusing(ask(cluster.address(1), "srvr").await.unwrap())).await;
-    let log = cluster.directory(1).with_extension("log");
-    eventually(async || read_to_string(&log).unwrap().contains("n1: not ready: ").then_some(()))
-        .await;
+    eventually(async || cluster.log(1).contains("n1: not ready: ").then_some(())).await;
 
     cluster.start(2, SHORT_TICKS).unwrap();
     connect(&cluster, 2, client.resumption()).await.ok(exists("/e", false)).await;

@@ -152,7 +152,7 @@ impl<'a, 'b> Trial<'a, 'b> {
 
     /// Returns what an operator sees of `node`: its status, or why it has stopped or not started.
     pub(super) fn report(&self, node: u64) -> Result<String, String> {
-        wait::until(TIMEOUT_SECONDS, || match self.cluster.last_words(node)? {
+        wait::until(TIMEOUT_SECONDS, || match self.cluster.last_words(node) {
             Some(output) => Ok(output),
             None => self.cluster.request(node, &["report"]),
         })

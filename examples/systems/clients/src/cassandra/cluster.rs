@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_harness::{free_port, wait};
+use quorate_harness::{Nodes, free_port, wait};
 
 use super::statements::{self, Answer};
 use crate::process::{self, Process};
-use crate::processes::Processes;
 use crate::report::ensure;
 use crate::scripts::Scripts;
 use crate::{files, http};
@@ -21,7 +20,7 @@ pub(super) struct Cluster<'a> {
     /// Drivers assume that all nodes have the same port.
     client_port: u16,
     nodes: BTreeMap<u64, Node>,
-    pub(super) processes: Processes,
+    pub(super) processes: Nodes,
 }
 
 struct Node {
@@ -52,7 +51,7 @@ impl<'a> Cluster<'a> {
             directory,
             client_port,
             nodes,
-            processes: Processes::default(),
+            processes: Nodes::new(directory),
         };
         cluster.start(&cluster.ids())?;
         cluster.rows(1, "ONE", &[CREATE_KEYSPACE])?;
@@ -74,10 +73,11 @@ impl<'a> Cluster<'a> {
         self.spawn(id)
     }
 
-    /// Forgets a node that has left the ring, and returns its process.
-    pub(super) fn remove(&mut self, id: u64) -> Result<Process, String> {
+    /// Forgets a node that has left the ring, and waits at most `seconds` for it to end with 0.
+    pub(super) fn remove(&mut self, id: u64, seconds: u64) -> Result<(), String> {
         self.nodes.remove(&id);
-        self.processes.take(id)
+        let process = self.processes.release(id).ok_or("the node does not run")?;
+        self.processes.await_success(id, process, seconds)
     }
 
     pub(super) fn spawn(&mut self, id: u64) -> Result<(), String> {

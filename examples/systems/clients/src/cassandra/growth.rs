@@ -44,7 +44,7 @@ fn leave(cluster: &mut Cluster<'_>, clients: &mut Clients, step: Move) -> Result
     let tool = cluster.tool(WITNESS, &format!("decommission {}", step.node))?;
     interrupt(cluster, clients, step)?;
     tool.finish(SCRIPT_SECONDS)?.success()?;
-    cluster.remove(step.node)?.finish(RECOVERY_SECONDS)?.success()?;
+    cluster.remove(step.node, RECOVERY_SECONDS)?;
     cluster.wait_until_ready(&cluster.ids())?;
     clients.follow(cluster)
 }

@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_harness::{free_port, wait};
+use quorate_harness::{Nodes, free_port, wait};
 use serde_json::Value;
 
 use crate::files;
 use crate::install::Installer;
 use crate::process::{self, COMMAND_SECONDS, Process};
-use crate::processes::Processes;
 
 /// Members that are numbered from 1, and named `n1`, `n2` and so on. Dropping kills all of them.
 pub(super) struct Cluster<'a> {
@@ -27,7 +26,7 @@ pub(super) struct Cluster<'a> {
     /// The snapshot from which members without data begin.
     pub(super) backup: Option<PathBuf>,
     members: BTreeMap<u64, Member>,
-    pub(super) processes: Processes,
+    pub(super) processes: Nodes,
 }
 
 /// The programs and the directory of one run of a group.
@@ -68,13 +67,13 @@ impl<'a> Cluster<'a> {
         }
         Ok(Self {
             setup,
+            processes: Nodes::new(&directory),
             disk: directory.clone(),
             directory,
             flags: Vec::new(),
             has_tls: false,
             backup: None,
             members,
-            processes: Processes::default(),
         })
     }
 

@@ -4,12 +4,11 @@ use std::fs::{self, File};
 use std::io;
 use std::time::Duration;
 
-use quorate_harness::{Mount, wait};
+use quorate_harness::{Mount, Nodes, wait};
 
 use super::cluster::{Cluster, FOUNDERS, Server, Setup};
 use crate::patroni::{self, FragileStore};
 use crate::process::COMMAND_SECONDS;
-use crate::processes::Processes;
 use crate::report::{Report, ensure, ensure_contains, ensure_equal};
 use crate::{files, http};
 
@@ -81,7 +80,7 @@ impl FragileStore for Cluster<'_> {
         fs::remove_file(filler).map_err(|error| error.to_string())?;
         if self.server() == Server::Etcd {
             // etcd exits at a full disk.
-            self.processes = Processes::default();
+            self.processes = Nodes::new(&self.directory);
             self.start(&FOUNDERS)?;
         }
         wait::until(COMMAND_SECONDS, || self.run(&FOUNDERS, "endpoint health")).map(drop)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_harness::{free_port, wait};
+use quorate_harness::{Nodes, free_port, wait};
 use serde_json::{Value, json};
 
 use super::client::Client;
@@ -12,7 +12,6 @@ use super::programs::Programs;
 use crate::files;
 use crate::http::elements;
 use crate::process::{self, COMMAND_SECONDS, Process};
-use crate::processes::Processes;
 use crate::report::{ensure, ensure_equal};
 
 /// The brokers of one group of cases. Dropping kills all of them.
@@ -20,7 +19,7 @@ pub(super) struct Cluster<'a> {
     pub(super) programs: &'a Programs<'a>,
     pub(super) directory: &'a Path,
     brokers: BTreeMap<u64, Broker>,
-    pub(super) processes: Processes,
+    pub(super) processes: Nodes,
 }
 
 struct Broker {
@@ -39,7 +38,7 @@ impl Broker {
 impl<'a> Cluster<'a> {
     pub(super) fn found(programs: &'a Programs<'a>, directory: &'a Path) -> Result<Self, String> {
         let brokers = BTreeMap::from(BROKERS.map(|id| (id, Broker::new(String::new()))));
-        let mut cluster = Self { programs, directory, brokers, processes: Processes::default() };
+        let mut cluster = Self { programs, directory, brokers, processes: Nodes::new(directory) };
         cluster.start(&BROKERS)?;
         Ok(cluster)
     }

@@ -52,13 +52,13 @@ fn join(cluster: &mut Cluster<'_>) -> Result<(), String> {
 }
 
 fn leave(cluster: &mut Cluster<'_>) -> Result<(), String> {
-    let leaving = cluster.processes.take(1)?;
+    let leaving = cluster.processes.release(1).ok_or("broker 1 does not run")?;
     let mut command = process::isolated(&cluster.programs.mini_kafka, cluster.directory);
     command.args(["--remove-broker", "1", "--bootstrap", &cluster.address(2)]);
     let output = Process::start("remove", &mut command)?.finish(MOVE_SECONDS)?.success()?;
     ensure_contains(&output, "broker 1 is removed")?;
 
-    leaving.finish(COMMAND_SECONDS)?.success()?;
+    cluster.processes.await_success(1, leaving, COMMAND_SECONDS)?;
     cluster.wait_in_sync(TOPIC).map(drop)
 }
 

@@ -37,7 +37,10 @@ pub(super) fn disk_bytes(cluster: &Cluster<'_>, id: u64) -> Result<u64, String> 
 }
 
 fn read(cluster: &Cluster<'_>, id: u64, file: &str) -> Result<String, String> {
-    files::read(Path::new(&format!("/proc/{}/{file}", cluster.processes.process_id(id)?)))
+    files::read(Path::new(&format!(
+        "/proc/{}/{file}",
+        cluster.processes.process(id).map(quorate_harness::Process::id)?
+    )))
 }
 
 fn number_after(text: &str, label: &str) -> Result<u64, String> {

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use quorate_harness::{free_port, wait};
+use quorate_harness::{Nodes, free_port, wait};
 
 use super::programs::Programs;
 use crate::http;
 use crate::process;
-use crate::processes::Processes;
 use crate::report::ensure;
 
 /// The nodes of one group of cases. Dropping kills all of them.
@@ -18,7 +17,7 @@ pub(super) struct Cluster<'a> {
     pub(super) settings: Settings,
     server: &'a Path,
     nodes: BTreeMap<u64, Node>,
-    pub(super) processes: Processes,
+    pub(super) processes: Nodes,
 }
 
 #[derive(Clone, Copy)]
@@ -51,7 +50,7 @@ impl<'a> Cluster<'a> {
             settings,
             server,
             nodes: BTreeMap::new(),
-            processes: Processes::default(),
+            processes: Nodes::new(programs.directory),
         };
         for id in FOUNDERS {
             cluster.nodes.insert(id, Node::new()?);

@@ -96,7 +96,7 @@ fn remove_node(cluster: &mut Cluster<'_>, load: &mut Load) -> Result<String, Str
     let moved = count_at(&load.until(cluster, settled_ranges)?, REMOVED);
     ensure(moved > 0, "the node to remove has no range")?;
 
-    let removed = cluster.processes.take(REMOVED)?;
+    let removed = cluster.processes.release(REMOVED).ok_or("the node does not run")?;
     let sql = format!("ALTER CLUSTER REMOVE NODE {REMOVED}");
     let removal = cluster.programs.send(cluster.any_port(), &sql)?;
     load.until(cluster, |cluster| {
@@ -110,9 +110,8 @@ fn remove_node(cluster: &mut Cluster<'_>, load: &mut Load) -> Result<String, Str
     })?;
     removal.finish(RECOVERY_SECONDS)?.success()?;
 
-    let output = removed.finish(RECOVERY_SECONDS)?;
-    ensure_equal(output.code, Some(0))?;
-    ensure_contains(&output.stderr, "removed from the cluster")?;
+    cluster.processes.await_success(REMOVED, removed, RECOVERY_SECONDS)?;
+    ensure_contains(&cluster.processes.log(REMOVED), "removed from the cluster")?;
     Ok(format!("{moved} ranges leave a removed node while another one is killed"))
 }
 

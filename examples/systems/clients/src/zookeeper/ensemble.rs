@@ -8,11 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_harness::{free_port, wait};
+use quorate_harness::{Nodes, free_port, wait};
 
 use super::java;
 use crate::process::{self, COMMAND_SECONDS};
-use crate::processes::Processes;
 use crate::report::ensure_contains;
 use crate::scripts::Scripts;
 use crate::{Context, files};
@@ -23,7 +22,7 @@ pub(super) struct Ensemble<'a> {
     pub(super) timing: Timing,
     directory: PathBuf,
     members: BTreeMap<u64, Member>,
-    pub(super) processes: Processes,
+    pub(super) processes: Nodes,
 }
 
 /// The programs and the directory of one run of a group.
@@ -65,8 +64,8 @@ impl<'a> Ensemble<'a> {
         for number in MEMBERS {
             members.insert(number, Member::new()?);
         }
-        let mut ensemble =
-            Self { setup, timing, directory, members, processes: Processes::default() };
+        let processes = Nodes::new(&directory);
+        let mut ensemble = Self { setup, timing, directory, members, processes };
         if setup.server == Server::ZooKeeper {
             MEMBERS.into_iter().try_for_each(|number| ensemble.configure_zookeeper(number))?;
         }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::host::internal::{AdminClient, Security, Selection};
 use quorate::host::{HostStatus, MemberChange};
 use quorate::{NodeId, TlsConfig};
+use quorate_host::internal::{AdminClient, Security, Selection};
 
 use crate::{Cluster, Failure};
 

@@ -4,13 +4,12 @@
 use std::path::Path;
 use std::process::Command;
 
-use quorate_harness::{free_port, wait};
+use quorate_harness::{Nodes, free_port, wait};
 use serde_json::json;
 
 use super::control_plane::{self, ControlPlane, SETTLE_SECONDS};
 use crate::etcd::cluster::{FOUNDERS, Setup};
 use crate::process::{self, COMMAND_SECONDS};
-use crate::processes::Processes;
 use crate::report::{Report, ensure, ensure_contains};
 use crate::{files, http};
 
@@ -65,8 +64,8 @@ fn start(
     members: &[Member],
     arguments: &[Vec<String>],
     further: &[&str],
-) -> Result<Processes, String> {
-    let mut processes = Processes::default();
+) -> Result<Nodes, String> {
+    let mut processes = Nodes::new(setup.directory);
     for (member, arguments) in members.iter().zip(arguments) {
         let mut command = process::isolated(setup.mini_etcd, setup.directory);
         processes.start(member.number, command.args(arguments).args(further))?;
