@@ -1,4 +1,4 @@
-//! Lists in binary formats: the number of items as a [varint](crate::varint), and the items.
+//! Lists in binary formats: the number of items as a [`varint`], and the items.
 
 use bytes::{Bytes, BytesMut};
 

@@ -24,4 +24,5 @@ pub(crate) mod protocol;
 pub(crate) mod server;
 pub(crate) mod state;
 pub mod store;
+#[doc(hidden)]
 pub(crate) mod values;

@@ -1,7 +1,5 @@
 //! Locks, leases, watches and queues.
 
-#![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
-
 mod candidates;
 mod clients;
 pub(crate) mod cluster;

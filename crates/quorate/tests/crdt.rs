@@ -1,7 +1,5 @@
 //! Named values on directories and TCP.
 
-#![expect(clippy::unwrap_used, reason = "a panic in a function of a test fails that test")]
-
 mod changes;
 mod clocks;
 mod kinds;

@@ -1,5 +1,7 @@
 //! The tests of this crate. Run one module with `cargo test -p quorate MODULE::`.
 
+#![cfg(test)]
+
 mod announcements;
 mod backups;
 mod bootstrap;

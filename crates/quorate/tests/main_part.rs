@@ -1,7 +1,5 @@
 //! A node as the main part of its host.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by a panic")]
-
 use std::io::Cursor;
 
 use futures::future::join_all;

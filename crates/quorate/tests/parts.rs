@@ -1,7 +1,5 @@
 //! A node on real hosts. The tests of `quorate-shards` have the cases that all kinds share.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by a panic")]
-
 use futures::future::join_all;
 use quorate::{
     Client, ClientConfig, Config, ConfigError, Host, HostConfig, Node, NodeId, StartError,

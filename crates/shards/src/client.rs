@@ -62,7 +62,7 @@ impl<S: Machine> Client<S> {
         decode_answer(&decode_result(result)?)
     }
 
-    /// Like [`Shards::read`](crate::Shards::decode).
+    /// Like [`Shards::read`](crate::Shards::read).
     pub async fn read<Q: Query<S>>(
         &self,
         key: impl AsRef<[u8]>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Parser;
-use quorate::{Host, NodeId, consensus};
+use quorate::{Host, NodeId, host};
 
 use crate::adapter::Result;
 
@@ -69,8 +69,8 @@ impl Arguments {
     }
 
     /// Returns the settings of a hosted core.
-    pub(crate) fn core_config(&self) -> hosted::Config {
-        let mut config = hosted::Config::new(self.node(), &self.data, self.peers());
+    pub(crate) fn core_config(&self) -> host::Config {
+        let mut config = host::Config::new(self.node(), &self.data, self.peers());
         config.accept_lost_records = self.accept_lost_records;
         config.creates_directory = !self.needs_directory;
         config

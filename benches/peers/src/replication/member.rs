@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use quorate::replication::{self, Store};
+use quorate::replication::Store;
 use quorate::{Node, NodeId, StateMachine};
 use quorate_consensus::raft::Role;
 use quorate_replication::Copies;
@@ -48,7 +48,7 @@ impl Member {
         if kind == "node" {
             return Ok(Self::Node(Node::start(quorate::Config::new(id, directory, peers)).await?));
         }
-        let store = Store::start(hosted::Config::new(id, directory, peers)).await?;
+        let store = Store::start(quorate::host::Config::new(id, directory, peers)).await?;
         store.ready().await?;
         Ok(Self::Store(store))
     }

@@ -213,7 +213,7 @@ impl<S: Machine> Node<S> {
     }
 
     /// Returns for how long the cluster could commit since this node has started, or `None` if the
-    /// node has stopped. For `quorate::coordination`, and no part of the API.
+    /// node has stopped. For `coordination`, and no part of the API.
     #[doc(hidden)]
     pub async fn working_time(&self) -> Option<Duration> {
         self.any().inspect(|relay, _| relay.working_time()).await

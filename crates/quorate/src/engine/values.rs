@@ -1,5 +1,5 @@
-//! Users' values in the stored form of a node. For `quorate::coordination` and `quorate-testing`,
-//! and no part of the API. Each error names a field, and quotes no value.
+//! Users' values in the stored form of a node. For `coordination` and `quorate-testing`.
+//! Each error names a field, and quotes no value.
 
 use bytes::Bytes;
 use serde::Serialize;

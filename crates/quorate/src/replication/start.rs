@@ -88,9 +88,8 @@ pub(super) async fn launch(
 ) -> Result<Replica, StartError> {
     let mut settings = tuned.replica;
     settings.id = config.node;
-    settings
-        .check()
-        .map_err(|error| StartError::Invalid { key: "replica", reason: error.to_string() })?;
+    let invalid = |reason| StartError::Invalid { key: "replica", reason };
+    settings.check().map_err(|error| invalid(error.to_string()))?;
 
     let mut setup = Setup {
         node: config.node,

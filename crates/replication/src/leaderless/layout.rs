@@ -296,7 +296,7 @@ impl Layout {
         LayoutId { version: self.version, digest: XxHash3_64::oneshot(&self.to_bytes()) }
     }
 
-    /// Returns the binary form, which [`Wire::decode`] reads.
+    /// Returns the binary form, which `Wire::decode` reads.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         let mut out = BytesMut::new();

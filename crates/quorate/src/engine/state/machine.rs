@@ -124,7 +124,7 @@ pub trait StateMachine: Clone + Default + Serialize + DeserializeOwned + Send + 
     }
 
     /// Puts random ids into a command, at its writer. Ids from the state would repeat in a cluster
-    /// that is bootstrapped again. For `quorate::coordination`, and not part of the API.
+    /// that is bootstrapped again. For `coordination`, and not part of the API.
     #[doc(hidden)]
     fn draw_random_ids(command: &mut Self::Command, random: impl FnMut() -> u64) {
         _ = (command, random);
