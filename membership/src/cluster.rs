@@ -386,7 +386,7 @@ impl Cluster {
 
     /// Waits for the thread. The time is limited, because `on_change` may wait for the caller.
     fn wait_while(&self, time: Duration, condition: impl FnMut(&mut Cores) -> bool) {
-        if self.driver.runs_elsewhere() {
+        if self.driver.may_block_caller() {
             self.shared.drained.wait_while_for(&mut self.shared.cores.lock(), condition, time);
         }
     }

@@ -135,7 +135,7 @@ impl<P, A> Running<P, A> {
     /// Returns a clone that does not keep the node running, for the node's own tasks.
     #[doc(hidden)]
     #[must_use]
-    pub fn downgrade(&self) -> Self {
+    pub fn non_owning_clone(&self) -> Self {
         Self { shared: Arc::clone(&self.shared), owner: None, host: None }
     }
 
@@ -143,7 +143,7 @@ impl<P, A> Running<P, A> {
     /// The handle that `task` receives does not keep the node running.
     pub fn spawn<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(Self) -> F) {
         let ending = self.shared.node.ending.clone();
-        self.runtime().spawn(select(ending, task(self.downgrade()).boxed()).map(drop));
+        self.runtime().spawn(select(ending, task(self.non_owning_clone()).boxed()).map(drop));
     }
 
     #[doc(hidden)]

@@ -19,12 +19,11 @@ pub use sharded::{BackupContent, Ranges, Sharded};
 pub use start::{Resources, Running};
 pub use table::{Table, Ticket};
 
-pub use crate::engine::admin::backup::{StagedBackup, restore_after};
+pub use crate::engine::admin::backup::StagedBackup;
 pub use crate::engine::admin::status::blank_status;
 pub use crate::engine::client::{
     decode_answer, encode_request, read_bytes, settle_echoes, write_bytes,
 };
-pub use crate::engine::gauge::Gauge;
 pub use crate::engine::node::part::attach;
 pub use crate::engine::node::remote::admit_command;
 pub use crate::engine::node::start::fitted_log_config;
@@ -36,7 +35,7 @@ pub use crate::engine::server::Server;
 pub use crate::engine::server::directory::{
     check_sharded, end_recovery, has_lost_log, is_recovering, is_sharded, write_sharded,
 };
-pub use crate::engine::server::part::{BeforeStop, Restore, open_part, open_part_with};
+pub use crate::engine::server::part::{Restore, open_part};
 pub use crate::engine::state::disk::{Buffered, Commits, Export, horizon_of, take_field};
 pub use crate::engine::state::machine::KeyError;
 pub use crate::engine::state::program::program;

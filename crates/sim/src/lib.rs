@@ -54,7 +54,7 @@ pub use quorate_check::{self as check, History, history};
 pub use quorate_core::{self, Instant, NodeId, Protocol};
 pub use recording::Recording;
 pub use records::Records;
-pub use seeds::{Caught, Runs, check_seeds, count_caught, expect_all_caught};
+pub use seeds::{Caught, check_seeds, count_caught};
 pub use shrink::Size;
 pub use stories::check_stories;
 pub use suite::{Failure, Judge, Suite};

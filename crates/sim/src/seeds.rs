@@ -1,7 +1,7 @@
 //! Runs simulations with many seeds, and reports the first one that fails.
 
 use std::env;
-use std::fmt::{self, Debug, Display};
+use std::fmt::{self, Display};
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -82,32 +82,6 @@ pub fn count_caught<T, E: Display>(seeds: Range<u64>, run: impl Fn(u64) -> Resul
         caught.first.get_or_insert((seed, headline));
     }
     caught
-}
-
-/// Runs a simulation with many seeds, as [`count_caught`] does.
-pub type Runs = fn() -> Caught;
-
-/// Runs the simulation of each mistake while that mistake is active, and prints how many runs
-/// detect it.
-///
-/// `plant(Some(mistake))` activates a mistake, and `plant(None)` deactivates it.
-///
-/// # Panics
-///
-/// If fewer than 1% of the runs detect a mistake.
-#[expect(clippy::print_stdout, reason = "the table shows how soon each mistake is detected")]
-pub fn expect_all_caught<T: Copy + Debug>(mistakes: &[(T, Runs)], plant: impl Fn(Option<T>)) {
-    let mut survivors = Vec::new();
-    for (mistake, runs) in mistakes {
-        plant(Some(*mistake));
-        let caught = runs();
-        plant(None);
-        println!("{mistake:?}: {caught}");
-        if caught.count * 100 < caught.runs {
-            survivors.push(mistake);
-        }
-    }
-    assert!(survivors.is_empty(), "fewer than 1% of the runs detect {survivors:?}");
 }
 
 /// How many runs detected a mistake.

@@ -32,12 +32,14 @@ impl Replicator<Named> {
     }
 
     /// Changes the value `name` as a whole or not at all. `time` is the wall time. The change is
-    /// durable once [`last_write`](Self::last_write) is.
+    /// durable once [`last_write`](Self::last_write) is, unless it was only
+    /// [staged](Self::stage_writes).
     ///
     /// # Errors
     ///
     /// [`RequestError`]: `Refused` for an element that is too large or does not round-trip,
-    /// `Unreadable` if the name has a value of another type, and `Full` for backpressure.
+    /// `Unreadable` if the name has a value of another type, and `Full` for backpressure, or while
+    /// an earlier staged write has not been taken.
     pub fn write_named<T: Storable, R>(
         &mut self,
         now: Instant,
@@ -45,6 +47,9 @@ impl Replicator<Named> {
         name: &str,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<R, RequestError> {
+        if self.value().staged.is_some() {
+            return Err(RequestError::Full);
+        }
         let write = |named: &mut Named| {
             let (result, written) = named.views.open(name).write(&named.whole, time, change)?;
             if named.stages_writes && name != MEMBERS && written.has_user_data() {
@@ -61,8 +66,11 @@ impl Replicator<Named> {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Full`] for backpressure.
+    /// [`RequestError`]: `Refused` for [`MEMBERS`], and `Full` for backpressure.
     pub fn remove_named(&mut self, now: Instant, name: &str) -> Result<bool, RequestError> {
+        if name == MEMBERS {
+            return Err(RequestError::refused("the list of members cannot be removed"));
+        }
         let following = self.value().keys_from(name);
         let keys: Vec<Key> = following.take_while(|key| *key.name == *name).cloned().collect();
         self.write(now, |named| named.whole.remove(&keys)).map_err(refusal)
@@ -77,14 +85,15 @@ impl Replicator<Named> {
         named.notify();
     }
 
-    /// Tells the subscribers of all changes up to `change`. Call it with each delivery.
+    /// Tells the subscribers of all changes up to `change`. Call it with each number that the
+    /// replicator delivers, which says that these changes are durable.
     pub fn notify_subscribers(&mut self, change: u64) {
         let named = self.value_mut();
         named.durable_changes = change;
         named.notify();
     }
 
-    /// Sets the `members` that the value [`MEMBERS`] lists, of which `removed` are gone for good.
+    /// Sets the `members` that the value [`MEMBERS`] lists. `removed` has the former members.
     ///
     /// A node that has never had a peer keeps its tombstones, because it may join a group later.
     pub fn set_listed_members(
@@ -115,7 +124,8 @@ impl Replicator<Named> {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Full`] if a concurrent reset or a new id has overtaken the write.
+    /// [`RequestError::Full`] if a concurrent reset or a new id has overtaken the write. Nothing
+    /// was written, so make the write again.
     pub fn apply_staged(&mut self, now: Instant, staged: Staged) -> Result<(), RequestError> {
         self.write(now, |named| staged.apply(&mut named.whole)).map_err(refusal)?
     }
@@ -126,9 +136,9 @@ impl Replicator<Named> {
         future_times.check(whole, now)
     }
 
-    /// Reads the staged write of a peer. Returns an *echo* if this version would encode the write
-    /// differently. Only the writer can tell whether the echo [loses](super::Questions::differs)
-    /// data.
+    /// Checks that this version can decode the staged write of a peer. If it would encode the write
+    /// differently, returns that encoding, the *echo*. Only the writer can tell whether the echo
+    /// [lacks](super::Questions::differs) data.
     ///
     /// The write is read with each type that this run has used for its name, or else with the type
     /// that has the same name in Rust. Any other write may belong to a new feature, and passes.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::cores::{Cores, Outgoing};
 use super::lookups::{SEEDS_MAX, Seed};
 use super::worker::WAIT_MAX;
-use super::{Cluster, NotJoined, Shared};
+use super::{Cluster, JoinError, NotJoined, Shared};
 use crate::config::{NODE_MAX, check_address};
 use crate::swim::is_same;
 use crate::{Config, ConfigError, Instant, NodeId};
@@ -48,7 +48,7 @@ pub trait Driver: Send + Sync {
 
     /// Returns whether the driver continues while the caller blocks. A command may then wait for
     /// it, as backpressure.
-    fn runs_elsewhere(&self) -> bool;
+    fn may_block_caller(&self) -> bool;
 }
 
 /// The protocols of one member, without I/O. Cheap to clone.
@@ -128,10 +128,17 @@ impl Agent {
     }
 
     /// Replaces the seeds with the first 256 of `addresses`, which come from [`address_of`].
-    pub fn set_seeds(&self, now: Instant, addresses: impl Iterator<Item = SocketAddr>) {
+    ///
+    /// # Errors
+    ///
+    /// [`JoinError`] if an address is invalid. The seeds then stay as they were.
+    pub fn set_seeds(
+        &self,
+        now: Instant,
+        addresses: impl Iterator<Item = SocketAddr>,
+    ) -> Result<(), JoinError> {
         let seeds = addresses.take(SEEDS_MAX).map(Seed::at).collect();
-        // These addresses are valid, and none needs a route.
-        _ = self.shared.cores.lock().set_seeds(now, seeds);
+        self.shared.cores.lock().set_seeds(now, seeds)
     }
 
     /// Handles a datagram from the address `source`. An invalid one is ignored and counted.
@@ -146,8 +153,9 @@ impl Agent {
         let deadline = cores.handle_timeout(now);
         let pause = deadline.map_or(WAIT_MAX, |at| at.saturating_duration_since(now).min(WAIT_MAX));
 
+        // The outputs of all commands are taken, which ends their backpressure.
         cores.commands = 0;
-        // There is no `on_change`, and the streams have their own copies.
+        // An agent has no callback for changes, and the streams have their own copies.
         cores.changes.clear();
         (cores.datagrams.drain(..).map(Datagram::of).collect(), pause)
     }
@@ -158,8 +166,8 @@ impl Agent {
         self.shared.wake_readers();
     }
 
-    /// Begins to leave. Wake the driver, and give the returned future up to [`LEAVE_WITHIN`] to see
-    /// the announcement sent.
+    /// Begins to leave. Wake the driver, and then await the returned future, with a timeout of
+    /// [`LEAVE_WITHIN`].
     pub fn leave(&self, now: Instant) -> impl Future<Output = ()> {
         let turns = self.shared.cores.lock().turn_feed.subscribe(None);
         self.shared.cores.lock().swim.leave(now);

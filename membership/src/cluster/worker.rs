@@ -138,14 +138,14 @@ impl Driver for OwnThread {
         _ = self.socket.send_to(&[], self.wake_address);
     }
 
-    fn runs_elsewhere(&self) -> bool {
+    fn may_block_caller(&self) -> bool {
         self.thread.as_ref().is_some_and(|it| it.thread().id() != thread::current().id())
     }
 }
 
 impl Drop for OwnThread {
     fn drop(&mut self) {
-        if self.runs_elsewhere()
+        if self.may_block_caller()
             && let Some(thread) = self.thread.take()
         {
             // A panic of the thread was printed already.

@@ -315,7 +315,7 @@ impl Sagas {
         &self,
         command: impl FnOnce(&mut Executor, Instant) -> Result<T, E> + Send + 'static,
     ) -> Result<T, CallError<E>> {
-        if self.0.obstacle().await.is_some() {
+        if self.0.refusal_reason().await.is_some() {
             // The command would be lost when the newest directory returns.
             return Err(QueueError::Held.into());
         }
@@ -332,7 +332,7 @@ impl Sagas {
     }
 
     async fn check_start(&self) -> Result<(), CallError<StartError>> {
-        match self.0.obstacle().await {
+        match self.0.refusal_reason().await {
             Some(reason) => Err(CallError::Refused(StartError::NotReady { reason })),
             None => Ok(()),
         }
@@ -340,11 +340,11 @@ impl Sagas {
 }
 
 impl Link {
-    async fn obstacle(&self) -> Option<String> {
+    async fn refusal_reason(&self) -> Option<String> {
         match self {
             Self::Driver(_) => None,
             #[cfg(feature = "directory")]
-            Self::Runner(runner) => runner.obstacle().await,
+            Self::Runner(runner) => runner.refusal_reason().await,
         }
     }
 

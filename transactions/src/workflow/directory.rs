@@ -27,7 +27,7 @@ pub(super) async fn start(
         restore.replay(start.records, start.runtime.random(), start.runtime)
     });
     let runner = runner.await?;
-    runner.runtime().spawn(worker.run(Arc::new(runner.downgrade()), user_runtime));
+    runner.runtime().spawn(worker.run(Arc::new(runner.non_owning_clone()), user_runtime));
     Ok(Arc::new(runner))
 }
 
@@ -41,7 +41,7 @@ impl Runner for OnDirectory {
     }
 
     /// Without peers, nobody can notice an old copy.
-    fn obstacle(&self) -> BoxFuture<'_, Option<String>> {
+    fn refusal_reason(&self) -> BoxFuture<'_, Option<String>> {
         ready(None).boxed()
     }
 

@@ -87,13 +87,13 @@ impl Coordinator {
         });
         let runner = runner.await?;
 
-        let weak = runner.downgrade();
+        let weak = runner.non_owning_clone();
         let call_resources = async move {
             let calls = jobs.for_each_concurrent(None, |job| job.run(&weak, timeout));
             select(pin!(weak.stopped()), pin!(calls)).await;
         };
         runtime.spawn_thread(call_resources.boxed()).map_err(StartError::Thread)?;
-        runner.runtime().spawn(keep_warning(runner.downgrade()));
+        runner.runtime().spawn(keep_warning(runner.non_owning_clone()));
         Ok(Self { runner, timeout })
     }
 

@@ -1,4 +1,5 @@
-//! Imports point downwards only: between the crates, and between the top modules of `quorate`.
+//! Imports point downwards only: between the crates, and between the top modules of `quorate`. A
+//! *floor* is one layer of that order.
 
 use crate::tree::{Package, Tree};
 
@@ -36,22 +37,25 @@ fn check_crate(package: Package<'_>, findings: &mut Vec<String>) {
 fn check_module(path: &str, text: &str, findings: &mut Vec<String>) {
     let inside = &path[SOURCES.len() + 1..];
     let from = inside.split(['/', '.']).next().unwrap_or_default();
-    let (floor, root) = match floor_of(MODULES, from) {
-        // The root re-exports only names of the lowest modules. So `crate::Name` is never upwards.
-        _ if from == "lib" => (MODULES.len() - 1, "pub use "),
-        Some(floor) => (floor, "crate::"),
-        None => {
-            findings.push(format!("{path}:1: give the module {from} a floor in {HERE}"));
-            return;
-        }
+    let is_root = from == "lib";
+    let Some(floor) = floor_of(MODULES, from).or(is_root.then_some(FLOOR_OF_ROOT)) else {
+        findings.push(format!("{path}:1: give the module {from} a floor in {HERE}"));
+        return;
     };
 
-    let code: Vec<_> = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-    let mut code = code.join("\n");
-    if !inside.contains('/') {
-        code = format!("\n{code}").replace("\nuse super::", "\nuse crate::");
+    // The unit tests at the end of a file are one level deeper, and may import anything.
+    let lines = text.lines().take_while(|line| *line != "mod tests {");
+    let lines = Vec::from_iter(lines.filter(|line| !line.trim_start().starts_with("//")));
+
+    // Give each path that begins at the root of the crate the same prefix.
+    let mut code = lines.join("\n");
+    if is_root {
+        code = code.replace("self::", "crate::").replace("use ", "use crate::");
+    } else {
+        code = code.replace(&"super::".repeat(inside.split('/').count()), "crate::");
     }
-    for to in code.split(root).skip(1).flat_map(first_segments) {
+
+    for to in code.split("crate::").skip(1).flat_map(first_segments) {
         if to != from && floor_of(MODULES, to).is_some_and(|other| other >= floor) {
             findings.push(format!("{path}:1: {from} must not import {to}, which is not below"));
         }
@@ -114,7 +118,7 @@ const CRATES: &[&[&str]] = &[
     &["cli", "redb", "shards", "testing"],
 ];
 
-/// The dependencies within one floor. They are listed, so that each family stays small.
+/// The allowed dependencies within a floor. All others are refused, so that each crate stays small.
 const BESIDE: &[(&str, &[&str])] = &[
     ("cli", &["shards"]),
     ("crdt", &["clocks"]),
@@ -130,10 +134,16 @@ const BESIDE: &[(&str, &[&str])] = &[
 
 /// The floors of the top modules of `quorate`, the lowest first.
 const MODULES: &[&[&str]] = &[
+    &["host"],
     &["engine"],
-    &["admin", "client", "host", "internal", "simulated", "state"],
+    &["admin", "client", "state"],
+    &["internal", "simulated"],
     &["consensus", "coordination", "crdt", "membership", "replication", "transactions"],
 ];
+
+/// `lib.rs` re-exports only from the floors below this one. All their names are defined in the
+/// engine or in the crate `host`, so importing `crate::Name` never points upwards.
+const FLOOR_OF_ROOT: usize = 3;
 
 const SOURCES: &str = "crates/quorate/src";
 
@@ -172,8 +182,10 @@ mod tests {
         finds("crdt/value.rs", "use crate::{Host, crdt::Value, engine::state::Task};", &[]);
         finds("engine/node.rs", "/// See [`crate::crdt`].\nuse super::client::Client;", &[]);
         finds("engine/node.rs", "fn f() { crate::crdt::g() }", &["engine must not import crdt"]);
-        finds("engine/node.rs", "use crate::{a::{crdt, c},\n host::D};", &["not import host"]);
-        finds("crdt.rs", "//! C.\nuse super::membership::Cluster;", &["not import membership"]);
+        finds("engine/node.rs", "use crate::{a::{crdt, c},\n internal::D};", &["import internal"]);
+        finds("engine/node.rs", "use super::super::crdt::B;", &["engine must not import crdt"]);
+        finds("lib.rs", "pub use crate::crdt::B;", &["lib must not import crdt"]);
+        finds("crdt.rs", "pub use super::membership::Cluster;", &["not import membership"]);
         finds("lib.rs", "pub use {admin::A, crdt::B};", &["lib must not import crdt"]);
         finds("new.rs", "", &["give the module new a floor"]);
     }

@@ -155,7 +155,7 @@ impl<P, A> Running<P, A> {
             return Ok(());
         }
 
-        let task = select(self.shared.node.ending.clone(), task(self.downgrade()).boxed());
+        let task = select(self.shared.node.ending.clone(), task(self.non_owning_clone()).boxed());
         AnyRuntime::new(Tokio).spawn_thread(task.map(drop).boxed()).map_err(StartError::Thread)
     }
 

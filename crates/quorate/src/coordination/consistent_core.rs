@@ -19,7 +19,8 @@ use crate::coordination::{
     Applied, Candidate, Command, Failed, KeyValue, Keys, Lease, LeaseId, Lock, Refused, Store, Txn,
     Watch, Watches, queries, restore_with_leases,
 };
-use crate::internal::{BeforeStop, Restore, attach, open_part_with};
+use crate::engine::node::part::attach;
+use crate::engine::server::part::{BeforeStop, Restore, open_part_with};
 use crate::{Config, Host, Node, StartError};
 
 /// The member of a small consistent store in this process. It is cheap to clone.

@@ -2,14 +2,14 @@
 
 /// A metric with one label.
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "no part of the API")]
-pub struct Gauge {
+#[cfg_attr(not(feature = "metrics"), expect(dead_code, reason = "only metrics read it"))]
+pub(crate) struct Gauge {
     /// The name, without the prefix `quorate_`.
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// The description.
-    pub help: &'static str,
+    pub(crate) help: &'static str,
     /// The name of the label.
-    pub label: &'static str,
+    pub(crate) label: &'static str,
     /// The figure for each value of the label.
-    pub series: Vec<(String, u64)>,
+    pub(crate) series: Vec<(String, u64)>,
 }

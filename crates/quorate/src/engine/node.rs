@@ -213,9 +213,9 @@ impl<S: Machine> Node<S> {
     }
 
     /// Returns for how long the cluster could commit since this node has started, or `None` if the
-    /// node has stopped. For `coordination`, and no part of the API.
-    #[doc(hidden)]
-    pub async fn working_time(&self) -> Option<Duration> {
+    /// node has stopped.
+    #[cfg_attr(not(feature = "coordination"), expect(dead_code, reason = "it has no other user"))]
+    pub(crate) async fn working_time(&self) -> Option<Duration> {
         self.any().inspect(|relay, _| relay.working_time()).await
     }
 
@@ -227,8 +227,8 @@ impl<S: Machine> Node<S> {
     }
 
     /// Replaces the metrics of the state. A scrape never waits for the state, which may hang.
-    #[doc(hidden)]
-    pub fn set_gauges(&self, gauges: Vec<Gauge>) {
+    #[cfg_attr(not(feature = "coordination"), expect(dead_code, reason = "it has no other user"))]
+    pub(crate) fn set_gauges(&self, gauges: Vec<Gauge>) {
         *self.any().gauges() = gauges;
     }
 

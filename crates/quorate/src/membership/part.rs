@@ -68,7 +68,7 @@ impl Driver for OnHost {
         self.member.wake();
     }
 
-    fn runs_elsewhere(&self) -> bool {
+    fn may_block_caller(&self) -> bool {
         !self.member.part.runtime().is_simulated()
     }
 }

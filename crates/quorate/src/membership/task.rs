@@ -41,7 +41,8 @@ impl HostedMember {
         self.environment.set_peers(&hosts);
 
         let others = hosts.into_keys().filter(|node| *node != self.part.node());
-        self.agent.set_seeds(self.now(), others.map(|node| member_address(&self.part, node)));
+        // These addresses are valid, and none needs a route.
+        _ = self.agent.set_seeds(self.now(), others.map(|node| member_address(&self.part, node)));
         self.wake();
     }
 

@@ -130,7 +130,7 @@ impl Runner for OnHost {
         self.0.with(command).boxed()
     }
 
-    fn obstacle(&self) -> BoxFuture<'_, Option<String>> {
+    fn refusal_reason(&self) -> BoxFuture<'_, Option<String>> {
         Box::pin(async {
             match self.0.released().await {
                 Err(RequestError::NotReady { reason }) => Some(reason),

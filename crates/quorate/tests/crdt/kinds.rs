@@ -199,3 +199,21 @@ async fn rights_move_between_nodes_and_are_taken_over() {
     assert_eq!(tickets.write(move |it| it.take_over(to)).await, Ok(2));
     assert_eq!(tickets.read(BoundedCounter::rights).await, Ok(4));
 }
+
+#[test]
+fn a_core_loses_neither_a_staged_write_nor_its_members() {
+    let now = Instant::default();
+    let core = &mut Replicator::<Named>::new(Config::new(NodeId(1), []), [], 7, now);
+    let add = |core: &mut Replicator<Named>, element: u8| {
+        core.write_named(now, Timestamp::MIN, "a", |set: &mut OrSet<u8>| set.add(element))
+    };
+
+    core.stage_writes(true);
+    assert_eq!(add(core, 1), Ok(()));
+    assert_eq!(add(core, 2), Err(RequestError::Full));
+    let staged = core.take_staged().unwrap();
+    assert_eq!(core.apply_staged(now, staged), Ok(()));
+    assert_eq!(core.read_named("a", |set: &OrSet<u8>| set.contains(&1)), Ok(true));
+
+    assert!(core.remove_named(now, quorate::crdt::named::MEMBERS).unwrap_err().is_permanent());
+}

@@ -49,7 +49,7 @@ struct Node {
     health: Health,
     /// Weak, because a strong reference would keep the directory locked.
     run: Weak<Run>,
-    /// Taken to stop the core.
+    /// Dropping this sender closes `NoPeers`, which ends the driver.
     alive: Mutex<Option<oneshot::Sender<Infallible>>>,
     ending: Ending,
 }
@@ -142,7 +142,7 @@ where
         })?;
         let outcome = outcome.and_then(|()| block_on(log.close()));
 
-        // Free the directory before anyone hears of the end. The lock comes last.
+        // Free the directory before anyone hears of the end. `directory` has the file lock.
         drop(upkeep);
         drop(log);
         drop(directory);
@@ -205,7 +205,7 @@ impl<P, A> Runner<P, A> {
 
     /// Returns a clone that does not keep the core running, for the core's own tasks.
     #[must_use]
-    pub fn downgrade(&self) -> Self {
+    pub fn non_owning_clone(&self) -> Self {
         Self { owner: None, ..self.clone() }
     }
 

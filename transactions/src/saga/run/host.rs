@@ -53,11 +53,12 @@ pub trait Runner: fmt::Debug + Send + Sync {
     /// [`RequestError`] if the queue is full, or the executor has stopped.
     fn post(&self, command: Command) -> Result<(), RequestError>;
 
-    /// Runs the `command` of a caller, who may have to wait for backpressure or for the start.
+    /// Like `post`, for the command of a caller. May wait for backpressure, or for the start of the
+    /// executor. `Ok` means that the command is queued, or has already run.
     fn request(&self, command: Command) -> BoxFuture<'_, Result<(), RequestError>>;
 
     /// Returns why the log must take no commands, such as that it is an old copy.
-    fn obstacle(&self) -> BoxFuture<'_, Option<String>>;
+    fn refusal_reason(&self) -> BoxFuture<'_, Option<String>>;
 
     /// Stops the executor, and waits until its directory is free.
     fn stop(&self) -> BoxFuture<'_, ()>;
@@ -109,22 +110,22 @@ enum Steps {
 
 impl Sagas {
     /// Runs sagas as the part `name` of `host`, such as a `quorate::Host`. Each host has its own
-    /// sagas and log, which no peer copies. So a part whose directory is lost stays held, and runs
-    /// no step. An old copy of the directory runs none either, once it reaches a host that has seen
-    /// a later state. The hosts note its progress about every 5 s, so a smaller loss goes
-    /// unnoticed.
+    /// sagas, and their log is not replicated. If its directory is lost, no step runs until an
+    /// operator decides. An old copy of the directory stops once it reaches a host that has seen a
+    /// later state. A rollback of less than about 5 s may go unnoticed.
     ///
     /// **Ids are unique only within one host.** A start that is repeated at another host runs a
     /// second saga, so send each id to one host, also after a failure.
     ///
     /// `act` is called as by [`over`](Self::over). Its futures share one thread, on which the tokio
-    /// runtime of the caller is the current one, if there is one. If `act` owns the handle of
-    /// another part, only `Host::stop` ends the host.
+    /// runtime of the caller is the current one, if there is one. A handle of another part
+    /// that `act` captures keeps the host running, until you call `quorate::Host::stop`.
     ///
-    /// The table of the part has priority over `config`. It may have `attempt_timeout`,
-    /// `min_pause`, `max_pause`, `retention`, `max_running`, `max_running_per_step`, `max_open`,
-    /// `max_known`, `max_bytes`, `max_steps`, `max_history_bytes` and `max_signals`. Its
-    /// `accept_lost_records` parks all open sagas, and so does a restore or a recovery.
+    /// The section of the part in the settings file overrides `config`. It may have
+    /// `attempt_timeout`, `min_pause`, `max_pause`, `retention`, `max_running`,
+    /// `max_running_per_step`, `max_open`, `max_known`, `max_bytes`, `max_steps`,
+    /// `max_history_bytes` and `max_signals`. Its `accept_lost_records` parks all open sagas, and
+    /// so does a restore or a recovery.
     ///
     /// # Errors
     ///
@@ -166,7 +167,7 @@ impl Launch {
     /// [`StartError::Invalid`] if a limit allows a record that the log cannot store.
     pub fn prepare(self) -> Result<(Restore, Worker), StartError> {
         let Self { config, steps } = self;
-        // One turn can fill a history, and is one record.
+        // One record may hold the whole history of a workflow.
         let limits = [
             ("max_output_bytes", config.max_output_bytes),
             ("max_history_bytes", config.max_history_bytes),
@@ -214,8 +215,8 @@ impl Worker {
         matches!(self.steps, Steps::Graphs(_))
     }
 
-    /// Runs the tasks of the executor, and reports their results. Functions and their steps are
-    /// spawned on `user_runtime`. `runner` must not keep the executor running.
+    /// Runs the tasks of the executor, and reports their results, until it stops. Functions and
+    /// their steps are spawned on `user_runtime`. `runner` must not keep the executor running.
     pub async fn run(self, runner: Arc<dyn Runner>, user_runtime: AnyRuntime) {
         let Self { steps, queue, attempt_timeout } = self;
         let link = Link::Runner(Arc::clone(&runner));
@@ -281,7 +282,10 @@ async fn follow_wall_clock(runner: &dyn Runner) {
         runner.runtime().sleep(Duration::from_secs(1)).await;
         let clock = read_clock(runner.runtime());
         // If the queue is full, the next second has another try.
-        _ = runner.post(Box::new(move |executor, _, _| executor.set_clock(clock)));
+        let posted = runner.post(Box::new(move |executor, _, _| executor.set_clock(clock)));
+        if posted == Err(RequestError::Stopped) {
+            return;
+        }
     }
 }
 

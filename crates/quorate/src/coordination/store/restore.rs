@@ -26,7 +26,7 @@ use crate::{BackupError, BackupInfo, Config};
 ///
 /// As for `restore`.
 pub fn restore_with_leases(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
-    crate::internal::restore_after::<Store>(config, source, &Command::KeepLeases)
+    crate::engine::admin::backup::restore_after::<Store>(config, source, &Command::KeepLeases)
 }
 
 impl Store {

@@ -37,7 +37,7 @@ pub(crate) struct NodeOperations<B> {
 }
 
 /// The last requests of a handle, before the host stops its node.
-pub type BeforeStop = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+pub(crate) type BeforeStop = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// Makes a cluster of one from a backup, as `crate::restore` does.
 pub type Restore = fn(&Config, &mut dyn Read) -> Result<BackupInfo, BackupError>;
@@ -55,8 +55,7 @@ pub async fn open_part(
 }
 
 /// Like `open_part`, with another function for a backup that the host has left.
-#[doc(hidden)]
-pub async fn open_part_with(
+pub(crate) async fn open_part_with(
     host: &Host,
     name: &str,
     kind: &'static str,

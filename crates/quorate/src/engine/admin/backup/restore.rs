@@ -101,8 +101,8 @@ pub fn force_restore(config: &Config, source: impl Read) -> Result<BackupInfo, B
 }
 
 /// Like [`restore`], and the state applies `command` just before `after_restore`.
-#[doc(hidden)]
-pub fn restore_after<S: Machine>(
+#[cfg_attr(not(feature = "coordination"), expect(dead_code, reason = "it has no other user"))]
+pub(crate) fn restore_after<S: Machine>(
     config: &Config,
     source: impl Read,
     command: &S::Command,
