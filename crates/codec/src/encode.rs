@@ -67,7 +67,7 @@ fn write_checked<T: Serialize + DeserializeOwned>(
 ) -> Result<Vec<u8>, EncodeError> {
     let encoded = encoder::write(value, form, limits, out, None)?;
     let added = || with_stack_for(out, || Ok(added_somes::<T>(out, form))).unwrap_or_default();
-    let somes = &somes::list_of(&encoded.somes, added);
+    let somes = &somes::list_of(&encoded.somes, &added);
 
     let written = Written { data: out, encoded: &encoded, somes, form };
     let headers = Headers { explicit: &encoded.explicit, somes, form: Some(form) };

@@ -38,8 +38,9 @@ impl Place {
 ///
 /// `written` has every `Some` around a nil in the value. `added` returns those that the type's own
 /// `Deserialize` restores, as the usual `deserialize_with` for `Option<Option<T>>` does. They are
-/// left out of the list, or the reader would restore them twice.
-pub(crate) fn list_of(written: &[SomeNil], added: impl FnOnce() -> Vec<SomeNil>) -> Vec<Index> {
+/// left out of the list, or the reader would restore them twice. It is not generic, because
+/// each encoded type would then compile a sort of its own.
+pub(crate) fn list_of(written: &[SomeNil], added: &dyn Fn() -> Vec<SomeNil>) -> Vec<Index> {
     // `added` decodes the whole value, which most values do not need.
     if written.is_empty() {
         return Vec::new();

@@ -44,7 +44,7 @@ pub fn encode_state<T: Serialize + DeserializeOwned>(
         // The check below reports an unreadable spool.
         None => added_somes::<T>(&out.read_at(start, usize::MAX).unwrap_or_default(), form),
     };
-    let somes = &somes::list_of(&encoded.somes, find_added_somes);
+    let somes = &somes::list_of(&encoded.somes, &find_added_somes);
 
     let spooled = Spooled { spool: &out, start, somes };
     let read_back = match spooled.read_back::<T>(&encoded, form) {
