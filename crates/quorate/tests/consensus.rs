@@ -1,4 +1,4 @@
-//! Registers on directories and TCP.
+//! Registers. The stories about directories and connections run in real time.
 
 use std::time::Duration;
 
@@ -8,7 +8,9 @@ use quorate::consensus::{CompareError, Register, Version, Versioned};
 use quorate::host::{Config, RequestError, StartError};
 use quorate_core::Certainty as _;
 use quorate_harness::Site;
-use quorate_harness::wait_async::{ends, until};
+use quorate_harness::wait_async::until;
+
+use crate::hosts::simulate;
 
 async fn start(site: &Site, id: u64) -> Register<u64> {
     let config = node_config(site, id, &[1, 2, 3]);
@@ -57,20 +59,22 @@ async fn a_former_directory_gives_no_majority() {
     assert_eq!(third.read().await.unwrap().value, Some(3));
 }
 
-#[tokio::test]
-async fn concurrent_increments_are_all_counted() {
-    let site = Site::new();
-    let nodes = join_all([1, 2, 3].map(|id| start(&site, id))).await;
-    let increment = async |node: &Register<u64>| loop {
-        let Versioned { version, value } = node.read().await.unwrap();
-        match node.compare_and_set(version, value.unwrap_or(0) + 1).await {
-            Ok(new) => return assert_eq!(new.0, version.0 + 1),
-            Err(CompareError::Differs { found }) => assert!(found > version),
-            Err(error) => panic!("{error}"),
-        }
-    };
-    ends(join_all(nodes.iter().cycle().take(9).map(increment))).await;
-    assert_eq!(nodes[0].read().await.unwrap().value, Some(9));
+#[test]
+fn concurrent_increments_are_all_counted() {
+    simulate(async |_, hosts: [_; 3]| {
+        let nodes =
+            try_join_all(hosts.iter().map(|host| Register::on(host, "count"))).await.unwrap();
+        let increment = async |node: &Register<u64>| loop {
+            let Versioned { version, value } = node.read().await.unwrap();
+            match node.compare_and_set(version, value.unwrap_or(0) + 1).await {
+                Ok(new) => return assert_eq!(new.0, version.0 + 1),
+                Err(CompareError::Differs { found }) => assert!(found > version),
+                Err(error) => panic!("{error}"),
+            }
+        };
+        join_all(nodes.iter().cycle().take(9).map(increment)).await;
+        assert_eq!(nodes[0].read().await.unwrap().value, Some(9));
+    });
 }
 
 #[tokio::test]
@@ -92,17 +96,20 @@ async fn nodes_with_other_voters_refuse_each_other_and_say_so() {
     assert!(matches!(refused, Err(StartError::OtherOwner { .. })), "{refused:?}");
 }
 
-#[tokio::test]
-async fn a_value_that_is_too_large_or_of_another_type_is_a_permanent_error() {
-    let site = Site::new();
-    let texts = Register::start(node_config(&site, 1, &[1])).await.unwrap();
-    assert!(texts.write("x".repeat(1 << 20)).await.unwrap_err().is_permanent());
-    assert_eq!(texts.write("secret".to_owned()).await, Ok(Version(1)));
-    texts.stop().await;
+#[test]
+fn a_value_that_is_too_large_or_of_another_type_is_a_permanent_error() {
+    simulate(async |world, [host]| {
+        let texts = Register::on(&host, "value").await.unwrap();
+        assert!(texts.write("x".repeat(1 << 20)).await.unwrap_err().is_permanent());
+        assert_eq!(texts.write("secret".to_owned()).await, Ok(Version(1)));
 
-    let numbers = Register::<u64>::start(node_config(&site, 1, &[1])).await.unwrap();
-    let error = numbers.read().await.unwrap_err();
-    assert!(matches!(&error, RequestError::Unreadable { reason } if !reason.contains("secret")));
+        let host = world.restart(host).await;
+        let numbers = Register::<u64>::on(&host, "value").await.unwrap();
+        let error = numbers.read().await.unwrap_err();
+        assert!(
+            matches!(&error, RequestError::Unreadable { reason } if !reason.contains("secret"))
+        );
+    });
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Named values on directories and TCP.
+//! Named values. The stories about directories, members and clocks run in real time.
 
 mod changes;
 mod clocks;
@@ -6,15 +6,19 @@ mod kinds;
 mod members;
 
 use futures::future::{join_all, try_join_all};
-use quorate::NodeId;
 use quorate::crdt::{Element, Replicated};
 use quorate::host::Config;
+use quorate::{Host, NodeId};
 use quorate_crdt::{LwwRegister, OrSet, PnCounter, Timestamp};
 use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};
 
 async fn start(site: &Site, id: u64, among: &[u64]) -> Replicated {
     Replicated::start(node_config(site, id, among)).await.unwrap()
+}
+
+async fn open(host: &Host) -> Replicated {
+    Replicated::on(host, "values").await.unwrap()
 }
 
 async fn add<E: Element>(node: &Replicated, name: &str, element: E) {

@@ -1,9 +1,10 @@
 //! The stream of applied commands.
 
-use quorate::{FollowError, RequestKey};
+use quorate::{FollowError, Node, RequestKey};
 
+use crate::hosts::simulate;
 use crate::load::Load;
-use crate::site::{Site, Words, ends, start, stop_all, write};
+use crate::site::{Site, Words, ends, stop_all, write};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_state_and_the_stream_together_have_each_command_once() {
@@ -32,19 +33,19 @@ async fn the_state_and_the_stream_together_have_each_command_once() {
     assert_eq!(ends(commands.recv()).await, Err(FollowError::Stopped));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_that_does_not_read_gets_a_gap_and_delays_no_write() {
-    let site = Site::new();
-    let node = start::<Words>(site.config_among(1, &[1])).await;
-    let ((), mut commands) = node.follow(|_| ()).await.expect("there is a leader");
-    for _ in 0..20 {
-        write(&node, &"x".repeat(1_000_000)).await;
-    }
-    for count in 1..=17 {
-        assert_eq!(commands.recv().await.map(|applied| applied.answer), Ok(count));
-    }
-    for _ in 0..2 {
-        assert_eq!(commands.recv().await.err(), Some(FollowError::Gap));
-    }
-    node.stop().await;
+#[test]
+fn a_consumer_that_does_not_read_gets_a_gap_and_delays_no_write() {
+    simulate(async |_, [host]| {
+        let node = Node::<Words>::on(&host, "words").await.expect("the name is free");
+        let ((), mut commands) = node.follow(|_| ()).await.expect("there is a leader");
+        for _ in 0..20 {
+            write(&node, &"x".repeat(1_000_000)).await;
+        }
+        for count in 1..=17 {
+            assert_eq!(commands.recv().await.map(|applied| applied.answer), Ok(count));
+        }
+        for _ in 0..2 {
+            assert_eq!(commands.recv().await.err(), Some(FollowError::Gap));
+        }
+    });
 }

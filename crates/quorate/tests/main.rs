@@ -22,6 +22,7 @@ mod faulty;
 mod follow;
 #[path = "../../../examples/shared/held.rs"]
 mod held;
+mod hosts;
 mod identity;
 mod load;
 mod lockstep;

@@ -1,5 +1,7 @@
-//! Hosted replicas, on sockets and files.
+//! Replicas. The stories about directories and members run in real time.
 
+#[cfg(feature = "serde")]
+mod authority;
 mod key_compaction;
 mod members;
 #[path = "../../replication/tests/pairs.rs"]
@@ -8,18 +10,15 @@ mod store;
 mod store_members;
 
 use std::fs;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
 use quorate::host::{Config, RequestError, StartError};
 use quorate::replication::{ReadError, Replica, ReplicaConfig, Store};
-use quorate::{Node, StateMachine};
 use quorate_harness::wait_async::{ends, until};
 use quorate_harness::{Mount, Site};
 use quorate_replication::primary::{Index, Role, Roles};
 use quorate_replication::{Bytes, Certainty as _, Copies, NodeId};
-use serde::{Deserialize, Serialize};
 
 #[tokio::test]
 async fn a_log_survives_a_failover_a_lost_directory_and_a_restart() {
@@ -221,60 +220,6 @@ async fn wrong_settings_and_directories_are_refused() {
     drop(start(&site, 1).await);
     let alone = Replica::start(node_config(&site, 1, &[1])).await;
     assert!(matches!(alone, Err(StartError::OtherOwner { .. })));
-}
-
-#[derive(Clone, Default, Deserialize, Serialize)]
-struct StoredRoles(Option<Roles>);
-
-impl StateMachine for StoredRoles {
-    type Command = Roles;
-    type Answer = Roles;
-
-    fn apply(&mut self, proposed: Roles) -> Roles {
-        let roles = self.0.get_or_insert_with(|| proposed.clone());
-        roles.compare_and_set(proposed);
-        roles.clone()
-    }
-}
-
-#[tokio::test]
-async fn with_the_roles_in_a_node_one_of_two_replicas_takes_over() {
-    let site = Site::new();
-    let place = node_config(&site, 5, &[5]);
-    let config = quorate::Config::new(place.node, place.data, place.peers);
-    let node = Node::<StoredRoles>::start(config).await.unwrap();
-    let mut replicas = Vec::new();
-    for id in [1, 2] {
-        let node = node.clone();
-        let authority = move |proposed| {
-            let node = node.clone();
-            async move { node.write(proposed).await }
-        };
-        let started =
-            Replica::start_with_authority(node_config(&site, id, &[1, 2]), quick, authority);
-        replicas.push(started.await.unwrap());
-    }
-    let index = append(&replicas, "a".into()).await;
-    replicas[0].stop().await;
-    until(async || replicas[1].append("b".into(), Copies::One).await.is_ok()).await;
-    assert_eq!(read(&replicas[1], index).await, "a");
-}
-
-#[tokio::test]
-async fn a_failing_authority_is_named_and_asked_again() {
-    let site = Site::new();
-    let stored: Arc<Mutex<Option<StoredRoles>>> = Arc::default();
-    let shared = Arc::clone(&stored);
-    let authority = move |proposed| {
-        let answer = shared.lock().unwrap().as_mut().map(|it| it.apply(proposed));
-        std::future::ready(answer.ok_or("no route"))
-    };
-    let started = Replica::start_with_authority(node_config(&site, 1, &[1]), quick, authority);
-    let replica = started.await.unwrap();
-    until(async || replica.status().to_string().contains("has failed: no route")).await;
-    *stored.lock().unwrap() = Some(StoredRoles(None));
-    replica.append("a".into(), Copies::One).await.unwrap();
-    assert!(!replica.status().to_string().contains("no route"));
 }
 
 /// Another name would lock users out of their directories.

@@ -1,9 +1,10 @@
-//! Participants on directories and TCP.
+//! Participants. The stories about directories and connections run in real time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate::Host;
 use quorate::host::StartError;
 use quorate::transactions::{Participant, Resource, TransactError};
 use quorate_core::{Instant, Output, Protocol as _, Wire as _};
@@ -13,6 +14,8 @@ use quorate_transactions::ledger::{Ledger, Record};
 use quorate_transactions::two_phase::{Config, Event};
 use quorate_transactions::{Bytes, Certainty as _, Decision, NodeId};
 use serde::{Deserialize, Serialize};
+
+use crate::hosts::simulate;
 
 /// The default is `FIRST`.
 #[derive(Deserialize, Serialize)]
@@ -53,12 +56,21 @@ impl Resource for Texts {
 }
 
 async fn start<R: Resource>(site: &Site, id: u64) -> Participant<R> {
-    let started = Participant::start_with(node_config(site, id, &[1, 2, 3]), |it| {
-        it.vote_timeout = Duration::from_secs(600);
-        it.max_pause = Duration::from_millis(200);
-        it.checkpoint_after = 20;
-    });
-    started.await.unwrap()
+    Participant::start_with(node_config(site, id, &[1, 2, 3]), patient).await.unwrap()
+}
+
+async fn open<R: Resource>(host: &Host) -> Participant<R> {
+    Participant::on_with(host, "bank", patient).await.unwrap()
+}
+
+fn patient(config: &mut Config) {
+    config.vote_timeout = Duration::from_secs(600);
+    config.max_pause = Duration::from_millis(200);
+    config.checkpoint_after = 20;
+}
+
+fn impatient(config: &mut Config) {
+    config.vote_timeout = Duration::from_millis(50);
 }
 
 async fn balance(node: &Participant<Account>) -> i64 {
@@ -127,14 +139,15 @@ async fn after_a_crash_only_the_same_version_repeats_commits() {
     assert_eq!(balance(&start(&site, 1).await).await, 89);
 }
 
-#[tokio::test]
-async fn a_transaction_is_visible_everywhere_when_it_returns() {
-    let site = Site::new();
-    let nodes = join_all([1, 2].map(|id| start::<Account>(&site, id))).await;
-    for moved in 1..=30 {
-        ends(nodes[0].transact([(NodeId(1), -1), (NodeId(2), 1)])).await.unwrap();
-        assert_eq!(join_all(nodes.iter().map(balance)).await, [100 - moved, 100 + moved]);
-    }
+#[test]
+fn a_transaction_is_visible_everywhere_when_it_returns() {
+    simulate(async |_, hosts: [_; 2]| {
+        let nodes = join_all(hosts.iter().map(open::<Account>)).await;
+        for moved in 1..=30 {
+            nodes[0].transact([(NodeId(1), -1), (NodeId(2), 1)]).await.unwrap();
+            assert_eq!(join_all(nodes.iter().map(balance)).await, [100 - moved, 100 + moved]);
+        }
+    });
 }
 
 #[tokio::test]
@@ -203,47 +216,44 @@ async fn a_rejection_outlasts_its_peer_and_ends_with_the_repair() {
     node.read(|_| ()).await.expect_err("the directory is still wrong");
 }
 
-#[tokio::test]
-async fn wrong_work_changes_nothing_and_stops_no_node() {
-    let site = Site::new();
-    let node = start::<Account>(&site, 1).await;
-    let other = start::<Texts>(&site, 2).await;
-    for work in [vec![], vec![(NodeId(9), 1)], vec![(NodeId(1), 1); 9]] {
-        assert!(ends(node.transact(work)).await.unwrap_err().is_permanent());
-    }
-    for (id, change) in [(NodeId(1), 13), (NodeId(2), 1)] {
-        let outcome = ends(node.transact([(id, change)])).await;
-        assert_eq!(outcome, Err(TransactError::VotedNo { node: id }));
-    }
-    assert!(other.status().to_string().contains("work of n1 was unreadable"));
-    assert_eq!(balance(&node).await, 100);
-    node.stop().await;
+#[test]
+fn wrong_work_changes_nothing_and_stops_no_node() {
+    simulate(async |world, [first, second, _third]| {
+        let node = open::<Account>(&first).await;
+        let other = open::<Texts>(&second).await;
+        for work in [vec![], vec![(NodeId(9), 1)], vec![(NodeId(1), 1); 9]] {
+            assert!(node.transact(work).await.unwrap_err().is_permanent());
+        }
+        for (id, change) in [(NodeId(1), 13), (NodeId(2), 1)] {
+            let outcome = node.transact([(id, change)]).await;
+            assert_eq!(outcome, Err(TransactError::VotedNo { node: id }));
+        }
+        assert!(other.status().to_string().contains("work of n1 was unreadable"));
+        assert_eq!(balance(&node).await, 100);
 
-    let refused = Participant::<Texts>::start(node_config(&site, 1, &[1])).await;
-    assert!(matches!(refused, Err(StartError::Core(_))), "{refused:?}");
-    let impatient = Participant::<Account>::start_with(node_config(&site, 1, &[1, 3]), |it| {
-        it.vote_timeout = Duration::from_millis(50);
+        let first = world.restart(first).await;
+        let refused = Participant::<Texts>::on(&first, "bank").await;
+        assert!(matches!(refused, Err(StartError::Core(_))), "{refused:?}");
+        let node = Participant::<Account>::on_with(&first, "bank", impatient).await.unwrap();
+        let outcome = node.transact([(NodeId(3), 1)]).await;
+        assert_eq!(outcome, Err(TransactError::VoteMissing { node: NodeId(3) }));
     });
-    let outcome = ends(impatient.await.unwrap().transact([(NodeId(3), 1)])).await;
-    assert_eq!(outcome, Err(TransactError::VoteMissing { node: NodeId(3) }));
 }
 
-#[tokio::test]
-async fn a_promise_without_a_decision_is_a_warning_until_its_end() {
-    let site = Site::new();
-    let coordinator = start::<Account>(&site, 1).await;
-    let payer = Participant::<Account>::start_with(node_config(&site, 2, &[1, 2, 3]), |it| {
-        it.vote_timeout = Duration::from_millis(50);
+#[test]
+fn a_promise_without_a_decision_is_a_warning_until_its_end() {
+    simulate(async |world, hosts: [_; 3]| {
+        let coordinator = open::<Account>(&hosts[0]).await;
+        let payer = Participant::<Account>::on_with(&hosts[1], "bank", impatient).await.unwrap();
+        let start_payee_late = async {
+            let warning = "transactions that wait for their coordinator: 1, see `in_doubt`";
+            world.until(async || payer.status().warnings == [warning]).await;
+            open::<Account>(&hosts[2]).await
+        };
+        let transfer = coordinator.transact([(NodeId(2), -80), (NodeId(3), 80)]);
+        assert_eq!(tokio::join!(transfer, start_payee_late).0, Ok(()));
+        world.until(async || payer.status().warnings.is_empty()).await;
     });
-    let payer = payer.await.unwrap();
-    let start_payee_late = async {
-        let warning = "transactions that wait for their coordinator: 1, see `in_doubt`";
-        until(async || payer.status().warnings == [warning]).await;
-        start::<Account>(&site, 3).await
-    };
-    let transfer = ends(coordinator.transact([(NodeId(2), -80), (NodeId(3), 80)]));
-    assert_eq!(tokio::join!(transfer, start_payee_late).0, Ok(()));
-    until(async || payer.status().warnings.is_empty()).await;
 }
 
 #[test]

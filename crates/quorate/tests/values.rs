@@ -6,6 +6,7 @@ use quorate::simulated::Options;
 use quorate::{ClientError, Node, NodeId, Query, RequestKey, StateMachine, WriteError};
 use serde::{Deserialize, Serialize};
 
+use crate::hosts::simulate;
 use crate::lockstep::Cluster;
 use crate::site::{Site, start, until};
 
@@ -91,13 +92,14 @@ impl StateMachine for Echo {
     }
 }
 
-#[tokio::test]
-async fn apply_gets_the_variant_that_was_written() {
-    let site = Site::new();
-    let node = start::<Echo>(site.config_among(1, &[1])).await;
-    for value in [Value::Bytes(b"abc".to_vec()), Value::Text("abc".to_owned())] {
-        assert_eq!(node.write(value.clone()).await, Ok(value));
-    }
+#[test]
+fn apply_gets_the_variant_that_was_written() {
+    simulate(async |_, [host]| {
+        let node = Node::<Echo>::on(&host, "node").await.expect("the name is free");
+        for value in [Value::Bytes(b"abc".to_vec()), Value::Text("abc".to_owned())] {
+            assert_eq!(node.write(value.clone()).await, Ok(value));
+        }
+    });
 }
 
 #[derive(Deserialize, Serialize)]
@@ -119,15 +121,17 @@ impl StateMachine for Formulas {
     }
 }
 
-#[tokio::test]
-async fn a_command_that_is_too_deep_is_refused_with_the_reason() {
-    let site = Site::new();
-    let node = start::<Formulas>(site.config_among(1, &[1])).await;
-    let nested = |depth| (0..depth).fold(Formula::Leaf, |inner, _| Formula::Not(Box::new(inner)));
-    assert_eq!(node.write(nested(10_000)).await, Err(WriteError::Unreadable));
-    let error = node.status().await.expect("the node runs").command_error;
-    assert!(error.as_ref().is_some_and(|error| error.contains("Not")), "{error:?}");
-    assert_eq!(node.write(nested(200)).await, Ok(1));
+#[test]
+fn a_command_that_is_too_deep_is_refused_with_the_reason() {
+    simulate(async |_, [host]| {
+        let node = Node::<Formulas>::on(&host, "node").await.expect("the name is free");
+        let nested =
+            |depth| (0..depth).fold(Formula::Leaf, |inner, _| Formula::Not(Box::new(inner)));
+        assert_eq!(node.write(nested(10_000)).await, Err(WriteError::Unreadable));
+        let error = node.status().await.expect("the node runs").command_error;
+        assert!(error.as_ref().is_some_and(|error| error.contains("Not")), "{error:?}");
+        assert_eq!(node.write(nested(200)).await, Ok(1));
+    });
 }
 
 #[derive(Clone, Default, Deserialize, Serialize)]
@@ -142,14 +146,15 @@ impl StateMachine for Packets {
     }
 }
 
-#[tokio::test]
-async fn a_repeat_gets_an_answer_that_needs_another_form() {
-    let site = Site::new();
-    let node = start::<Packets>(site.config_among(1, &[1])).await;
-    let key = RequestKey { client: 7, number: 1 };
-    let packet = Buffered::Packet { data: vec![1, 200], from: [10, 0, 0, 7].into() };
-    assert_eq!(node.write_once(key, packet.clone()).await.as_ref(), Ok(&packet));
-    assert_eq!(node.write_once(key, Buffered::Nothing).await, Ok(packet));
+#[test]
+fn a_repeat_gets_an_answer_that_needs_another_form() {
+    simulate(async |_, [host]| {
+        let node = Node::<Packets>::on(&host, "node").await.expect("the name is free");
+        let key = RequestKey { client: 7, number: 1 };
+        let packet = Buffered::Packet { data: vec![1, 200], from: [10, 0, 0, 7].into() };
+        assert_eq!(node.write_once(key, packet.clone()).await.as_ref(), Ok(&packet));
+        assert_eq!(node.write_once(key, Buffered::Nothing).await, Ok(packet));
+    });
 }
 
 /// The commands so far.

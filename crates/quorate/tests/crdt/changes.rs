@@ -10,26 +10,28 @@ use quorate_crdt::{CausalLog, OrSet};
 use quorate_harness::Site;
 use quorate_harness::wait_async::ends;
 
-use super::{add, start};
+use super::{add, open, start};
+use crate::hosts::simulate;
 
-#[tokio::test]
-async fn a_stream_has_the_content_then_the_changes_then_the_end() {
-    let site = Site::new();
-    let node = start(&site, 1, &[1]).await;
-    add(&node, "cart", 1_u8).await;
-    let cart = node.value::<OrSet<u8>>("cart");
-    let mut changes = cart.changes();
-    add(&node, "cart2", 9_u8).await;
-    add(&node, "cart", 2_u8).await;
-    assert_eq!(cart.write(|cart| cart.remove(&1)).await, Ok(true));
-    assert_eq!(node.remove("cart").await, Ok(true));
-    assert_eq!(node.names("").await.unwrap(), ["cart2"]);
-    drop((node, cart));
+#[test]
+fn a_stream_has_the_content_then_the_changes_then_the_end() {
+    simulate(async |_, [host]| {
+        let node = open(&host).await;
+        add(&node, "cart", 1_u8).await;
+        let cart = node.value::<OrSet<u8>>("cart");
+        let mut changes = cart.changes();
+        add(&node, "cart2", 9_u8).await;
+        add(&node, "cart", 2_u8).await;
+        assert_eq!(cart.write(|cart| cart.remove(&1)).await, Ok(true));
+        assert_eq!(node.remove("cart").await, Ok(true));
+        assert_eq!(node.names("").await.unwrap(), ["cart2"]);
+        drop((node, cart, host));
 
-    for expected in [(1, true), (2, true), (1, false), (2, false)] {
-        assert_eq!(changes.next().await, Ok(expected));
-    }
-    assert_eq!(changes.next().await, Err(RequestError::Stopped.into()));
+        for expected in [(1, true), (2, true), (1, false), (2, false)] {
+            assert_eq!(changes.next().await, Ok(expected));
+        }
+        assert_eq!(changes.next().await, Err(RequestError::Stopped.into()));
+    });
 }
 
 #[tokio::test]
@@ -64,23 +66,24 @@ async fn neither_writers_nor_readers_hear_of_a_change_before_its_sync() {
     assert_eq!((early.next().await, late.next().await), (Ok((1, true)), Ok((1, true))));
 }
 
-#[tokio::test]
-async fn only_a_reader_that_stays_behind_is_dropped() {
-    let site = Site::new();
-    let log = start(&site, 1, &[1]).await.value::<CausalLog<u32>>("log");
-    let mut slow = log.changes();
-    let mut fast = log.changes();
-    for _ in 0..21 {
-        let replace = |log: &mut CausalLog<u32>| {
-            log.trim(0);
-            (0..1000).for_each(|number| log.append(number));
-        };
-        log.write(replace).await.unwrap();
-        for number in 0..1000 {
-            assert_eq!(ends(fast.next()).await, Ok(number));
+#[test]
+fn only_a_reader_that_stays_behind_is_dropped() {
+    simulate(async |_, [host]| {
+        let log = open(&host).await.value::<CausalLog<u32>>("log");
+        let mut slow = log.changes();
+        let mut fast = log.changes();
+        for _ in 0..21 {
+            let replace = |log: &mut CausalLog<u32>| {
+                log.trim(0);
+                (0..1000).for_each(|number| log.append(number));
+            };
+            log.write(replace).await.unwrap();
+            for number in 0..1000 {
+                assert_eq!(fast.next().await, Ok(number));
+            }
         }
-    }
-    drop(log);
-    while slow.next().await.is_ok() {}
-    assert_eq!(slow.next().await, Err(ChangesError::Lagged));
+        drop((log, host));
+        while slow.next().await.is_ok() {}
+        assert_eq!(slow.next().await, Err(ChangesError::Lagged));
+    });
 }

@@ -13,11 +13,10 @@ use quorate_crdt::{
     BoundedCounter, CausalLog, Config, Crdt as _, GCounter, LwwMap, LwwRegister, MvRegister, OrMap,
     OrSet, PnCounter, ReplicaId, Replicator, RwSet, Timestamp,
 };
-use quorate_harness::Site;
-use quorate_harness::wait_async::{ends, until};
 use serde::{Deserialize, Serialize};
 
-use super::{add, elements, start};
+use super::{add, elements, open};
+use crate::hosts::simulate;
 
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 struct Item {
@@ -86,60 +85,65 @@ fn each_kind_acts_like_its_plain_value_and_has_these_bytes() {
     assert_eq!(Named::load(ReplicaId(1), stored).unwrap().save(), saved);
 }
 
-#[tokio::test]
-async fn an_old_program_relays_a_new_field_and_does_not_drop_it() {
-    let site = Site::new();
-    let old = start(&site, 1, &[1, 2]).await;
-    let new = start(&site, 2, &[1, 2]).await;
-    let mut changes = old.value::<OrSet<Item>>("cart").changes();
-    add(&old, "cart", Item { id: 1 }).await;
-    let plain = NewItem { id: 1, color: None };
-    until(async || elements::<NewItem>(&new, "cart").await.contains(&plain)).await;
-    // The element has other bytes in the new program.
-    let cart = new.value::<OrSet<NewItem>>("cart");
-    assert_eq!(cart.write(move |cart| cart.remove(&plain)).await, Ok(true));
-    for is_present in [true, false] {
-        assert_eq!(ends(changes.next()).await, Ok((Item { id: 1 }, is_present)));
-    }
+#[test]
+fn an_old_program_relays_a_new_field_and_does_not_drop_it() {
+    simulate(async |world, hosts: [_; 2]| {
+        let old = open(&hosts[0]).await;
+        let new = open(&hosts[1]).await;
+        let mut changes = old.value::<OrSet<Item>>("cart").changes();
+        add(&old, "cart", Item { id: 1 }).await;
+        let plain = NewItem { id: 1, color: None };
+        world.until(async || elements::<NewItem>(&new, "cart").await.contains(&plain)).await;
+        // The element has other bytes in the new program.
+        let cart = new.value::<OrSet<NewItem>>("cart");
+        assert_eq!(cart.write(move |cart| cart.remove(&plain)).await, Ok(true));
+        for is_present in [true, false] {
+            assert_eq!(changes.next().await, Ok((Item { id: 1 }, is_present)));
+        }
 
-    let colored = NewItem { id: 2, color: Some("secret".to_owned()) };
-    add(&new, "cart", colored.clone()).await;
-    let error = ends(changes.next()).await.unwrap_err().to_string();
-    assert!(error.contains("unknown") && !error.contains("secret"), "{error}");
-    let cleared = old.value::<OrSet<Item>>("cart").write(OrSet::clear).await;
-    assert!(matches!(cleared, Err(RequestError::Unreadable { .. })), "{cleared:?}");
-    assert_eq!(elements::<NewItem>(&old, "cart").await, [colored]);
+        let colored = NewItem { id: 2, color: Some("secret".to_owned()) };
+        add(&new, "cart", colored.clone()).await;
+        let error = changes.next().await.unwrap_err().to_string();
+        assert!(error.contains("unknown") && !error.contains("secret"), "{error}");
+        let cleared = old.value::<OrSet<Item>>("cart").write(OrSet::clear).await;
+        assert!(matches!(cleared, Err(RequestError::Unreadable { .. })), "{cleared:?}");
+        assert_eq!(elements::<NewItem>(&old, "cart").await, [colored]);
 
-    cart.write(OrSet::clear).await.unwrap();
-    until(async || old.value::<OrSet<Item>>("cart").read(OrSet::len).await == Ok(0)).await;
+        cart.write(OrSet::clear).await.unwrap();
+        world
+            .until(async || old.value::<OrSet<Item>>("cart").read(OrSet::len).await == Ok(0))
+            .await;
+    });
 }
 
-#[tokio::test]
-async fn an_old_program_does_not_take_an_empty_text_for_an_absent_field() {
-    let site = Site::new();
-    let node = start(&site, 1, &[1]).await;
-    add(&node, "cart", NewItem { id: 1, color: Some(String::new()) }).await;
-    let read = node.value::<OrSet<Item>>("cart").read(OrSet::len).await;
-    assert!(matches!(read, Err(RequestError::Unreadable { .. })), "{read:?}");
+#[test]
+fn an_old_program_does_not_take_an_empty_text_for_an_absent_field() {
+    simulate(async |_, [host]| {
+        let node = open(&host).await;
+        add(&node, "cart", NewItem { id: 1, color: Some(String::new()) }).await;
+        let read = node.value::<OrSet<Item>>("cart").read(OrSet::len).await;
+        assert!(matches!(read, Err(RequestError::Unreadable { .. })), "{read:?}");
+    });
 }
 
-#[tokio::test]
-async fn a_name_has_one_type_until_it_is_removed() {
-    let site = Site::new();
-    let node = start(&site, 1, &[1]).await;
-    let counter = node.value::<GCounter>("cart");
-    assert_eq!(counter.read(GCounter::value).await, Ok(0));
-    add(&node, "cart", 1_u8).await;
-    let error = counter.write(|it| it.add(1)).await.unwrap_err();
-    assert_eq!(error, RequestError::unreadable("its type is OrSet, not GCounter"));
-    node.value::<OrSet<Item>>("cart").read(OrSet::len).await.expect_err("the elements differ");
-    node.remove("cart").await.unwrap();
-    counter.write(|it| it.add(1)).await.unwrap();
+#[test]
+fn a_name_has_one_type_until_it_is_removed() {
+    simulate(async |_, [host]| {
+        let node = open(&host).await;
+        let counter = node.value::<GCounter>("cart");
+        assert_eq!(counter.read(GCounter::value).await, Ok(0));
+        add(&node, "cart", 1_u8).await;
+        let error = counter.write(|it| it.add(1)).await.unwrap_err();
+        assert_eq!(error, RequestError::unreadable("its type is OrSet, not GCounter"));
+        node.value::<OrSet<Item>>("cart").read(OrSet::len).await.expect_err("the elements differ");
+        node.remove("cart").await.unwrap();
+        counter.write(|it| it.add(1)).await.unwrap();
 
-    for name in [String::new(), "x".repeat(1025)] {
-        assert!(node.remove(&name).await.unwrap_err().is_permanent());
-        ends(node.value::<GCounter>(name).changes().next()).await.expect_err("the name is wrong");
-    }
+        for name in [String::new(), "x".repeat(1025)] {
+            assert!(node.remove(&name).await.unwrap_err().is_permanent());
+            node.value::<GCounter>(name).changes().next().await.expect_err("the name is wrong");
+        }
+    });
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -149,55 +153,57 @@ struct Note {
     is_draft: bool,
 }
 
-#[tokio::test]
-async fn a_write_that_fails_leaves_no_trace() {
-    fn other() -> OrSet<Note> {
-        OrSet::new(ReplicaId(1))
-    }
-    let mistakes: [fn(&mut OrSet<Note>); 6] = [
-        |set| set.add(Note { text: "x".repeat(16 << 20), is_draft: false }),
-        |set| set.add(Note { text: String::new(), is_draft: true }),
-        |set| *set = other(),
-        |set| set.merge(&other()),
-        |set| _ = set.apply(other().mutate(|it| it.add(Note::default())).1),
-        |_| panic!("a bug of the user"),
-    ];
-    let site = Site::new();
-    let node = start(&site, 1, &[1]).await;
-    let notes = node.value::<OrSet<Note>>("notes");
-    let mut changes = notes.changes();
-    for (count, mistake) in (1..).zip(mistakes) {
-        let note = Note { text: format!("{count}"), is_draft: false };
-        add(&node, "notes", note.clone()).await;
-        assert_eq!(ends(changes.next()).await, Ok((note, true)));
-        let written = notes.write(move |set| {
-            set.clear();
-            mistake(set);
-        });
-        match AssertUnwindSafe(written).catch_unwind().await {
-            Ok(outcome) => assert!(outcome.unwrap_err().is_permanent()),
-            Err(_) => assert_eq!(count, mistakes.len()),
+#[test]
+fn a_write_that_fails_leaves_no_trace() {
+    simulate(async |_, [host]| {
+        fn other() -> OrSet<Note> {
+            OrSet::new(ReplicaId(1))
         }
-        assert_eq!(notes.read(OrSet::len).await, Ok(count));
-    }
+        let mistakes: [fn(&mut OrSet<Note>); 6] = [
+            |set| set.add(Note { text: "x".repeat(16 << 20), is_draft: false }),
+            |set| set.add(Note { text: String::new(), is_draft: true }),
+            |set| *set = other(),
+            |set| set.merge(&other()),
+            |set| _ = set.apply(other().mutate(|it| it.add(Note::default())).1),
+            |_| panic!("a bug of the user"),
+        ];
+        let node = open(&host).await;
+        let notes = node.value::<OrSet<Note>>("notes");
+        let mut changes = notes.changes();
+        for (count, mistake) in (1..).zip(mistakes) {
+            let note = Note { text: format!("{count}"), is_draft: false };
+            add(&node, "notes", note.clone()).await;
+            assert_eq!(changes.next().await, Ok((note, true)));
+            let written = notes.write(move |set| {
+                set.clear();
+                mistake(set);
+            });
+            match AssertUnwindSafe(written).catch_unwind().await {
+                Ok(outcome) => assert!(outcome.unwrap_err().is_permanent()),
+                Err(_) => assert_eq!(count, mistakes.len()),
+            }
+            assert_eq!(notes.read(OrSet::len).await, Ok(count));
+        }
+    });
 }
 
-#[tokio::test]
-async fn rights_move_between_nodes_and_are_taken_over() {
-    let site = Site::new();
-    let first = start(&site, 1, &[1, 2]).await;
-    let second = start(&site, 2, &[1, 2]).await;
-    until(async || first.replica_of(NodeId(2)).await.unwrap().is_some()).await;
-    let to = first.replica_of(NodeId(2)).await.unwrap().unwrap();
-    let tickets = first.value::<BoundedCounter>("tickets");
-    tickets.write(|it| it.add(5)).await.unwrap();
-    tickets.write(move |it| it.transfer(to, 3)).await.unwrap().unwrap();
-    let remote = second.value::<BoundedCounter>("tickets");
-    until(async || remote.write(|it| it.subtract(1)).await.unwrap().is_ok()).await;
-    until(async || tickets.read(BoundedCounter::value).await == Ok(4)).await;
-    second.stop().await;
-    assert_eq!(tickets.write(move |it| it.take_over(to)).await, Ok(2));
-    assert_eq!(tickets.read(BoundedCounter::rights).await, Ok(4));
+#[test]
+fn rights_move_between_nodes_and_are_taken_over() {
+    simulate(async |world, hosts: [_; 2]| {
+        let first = open(&hosts[0]).await;
+        let second = open(&hosts[1]).await;
+        world.until(async || first.replica_of(NodeId(2)).await.unwrap().is_some()).await;
+        let to = first.replica_of(NodeId(2)).await.unwrap().unwrap();
+        let tickets = first.value::<BoundedCounter>("tickets");
+        tickets.write(|it| it.add(5)).await.unwrap();
+        tickets.write(move |it| it.transfer(to, 3)).await.unwrap().unwrap();
+        let remote = second.value::<BoundedCounter>("tickets");
+        world.until(async || remote.write(|it| it.subtract(1)).await.unwrap().is_ok()).await;
+        world.until(async || tickets.read(BoundedCounter::value).await == Ok(4)).await;
+        second.stop().await;
+        assert_eq!(tickets.write(move |it| it.take_over(to)).await, Ok(2));
+        assert_eq!(tickets.read(BoundedCounter::rights).await, Ok(4));
+    });
 }
 
 #[test]

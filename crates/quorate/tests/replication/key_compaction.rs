@@ -1,5 +1,8 @@
 //! Replicas whose logs are compacted by key.
 
+use std::panic::AssertUnwindSafe;
+
+use futures::FutureExt as _;
 use quorate::NodeId;
 use quorate::replication::{Copies, Cursor, Index, Replica, Update};
 use quorate_harness::Site;
@@ -8,6 +11,7 @@ use quorate_wal::Keyed;
 
 use super::node_config;
 use super::pairs::{Pairs, listing, without_delay};
+use crate::hosts::simulate;
 
 #[tokio::test]
 async fn a_replica_stays_compacted_after_a_restart() {
@@ -27,24 +31,25 @@ async fn a_replica_stays_compacted_after_a_restart() {
     replica.stop().await;
 }
 
-#[tokio::test]
-async fn a_slow_cursor_misses_no_tombstone() {
-    let site = Site::new();
-    let replica = Replica::start(node_config(&site, 1, &[1])).await.unwrap();
-    let mut cursor = replica.cursor();
-    append_committed(&replica, "a=1").await;
-    assert_eq!(next_of(&mut cursor).await, "1@1:a=1");
+#[test]
+fn a_slow_cursor_misses_no_tombstone() {
+    simulate(async |_, [host]| {
+        let replica = Replica::on(&host, "log").await.unwrap();
+        let mut cursor = replica.cursor();
+        append_committed(&replica, "a=1").await;
+        assert_eq!(next_of(&mut cursor).await, "1@1:a=1");
 
-    append_committed(&replica, "a").await;
-    assert_eq!(ends(replica.compact_by_key(without_delay(), Pairs)).await.unwrap().removed, 1);
-    assert_eq!(next_of(&mut cursor).await, "2@1:a");
-    assert_eq!(ends(replica.compact_by_key(without_delay(), Pairs)).await.unwrap().removed, 1);
+        append_committed(&replica, "a").await;
+        assert_eq!(replica.compact_by_key(without_delay(), Pairs).await.unwrap().removed, 1);
+        assert_eq!(next_of(&mut cursor).await, "2@1:a");
+        assert_eq!(replica.compact_by_key(without_delay(), Pairs).await.unwrap().removed, 1);
 
-    append_committed(&replica, "b=1").await;
-    append_committed(&replica, "c=1").await;
-    assert_eq!(replica.compact(Index(4)).await, Ok(Index(4)));
-    assert_eq!(next_of(&mut cursor).await, "reset");
-    assert_eq!(next_of(&mut cursor).await, "4@1:c=1");
+        append_committed(&replica, "b=1").await;
+        append_committed(&replica, "c=1").await;
+        assert_eq!(replica.compact(Index(4)).await, Ok(Index(4)));
+        assert_eq!(next_of(&mut cursor).await, "reset");
+        assert_eq!(next_of(&mut cursor).await, "4@1:c=1");
+    });
 }
 
 #[tokio::test]
@@ -69,28 +74,28 @@ async fn a_cursor_starts_over_when_its_replica_copies_the_log_again() {
     assert_eq!(next_of(&mut cursor).await, "1@1: 2@1:b=1");
 }
 
-#[tokio::test]
-async fn a_panic_of_the_keying_reaches_the_caller() {
-    fn broken(_: &[u8]) -> Keyed<'_> {
-        panic!("no key");
-    }
+#[test]
+fn a_panic_of_the_keying_reaches_the_caller() {
+    simulate(async |_, [host]| {
+        fn broken(_: &[u8]) -> Keyed<'_> {
+            panic!("no key");
+        }
 
-    let site = Site::new();
-    let replica = Replica::start(node_config(&site, 1, &[1])).await.unwrap();
-    append_committed(&replica, "a").await;
-    let handle = replica.clone();
-    let task = tokio::spawn(async move { handle.compact_by_key(without_delay(), broken).await });
-    assert!(ends(task).await.unwrap_err().is_panic());
-    assert_eq!(ends(replica.compact_by_key(without_delay(), Pairs)).await.unwrap().removed, 1);
+        let replica = Replica::on(&host, "log").await.unwrap();
+        append_committed(&replica, "a").await;
+        let compacted = AssertUnwindSafe(replica.compact_by_key(without_delay(), broken));
+        assert!(compacted.catch_unwind().await.is_err());
+        assert_eq!(replica.compact_by_key(without_delay(), Pairs).await.unwrap().removed, 1);
+    });
 }
 
 async fn append_committed(replica: &Replica, text: &'static str) {
-    let index = ends(replica.append(text.into(), Copies::One)).await.unwrap().index;
-    until(async || replica.status().log.commit_index == index).await;
+    let index = replica.append(text.into(), Copies::One).await.unwrap().index;
+    replica.read(index).await.unwrap();
 }
 
 async fn next_of(cursor: &mut Cursor) -> String {
-    match ends(cursor.next()).await.unwrap() {
+    match cursor.next().await.unwrap() {
         Update::Entries(entries) => listing(&entries),
         Update::Reset => "reset".to_owned(),
     }

@@ -1,4 +1,4 @@
-//! Hosted stores, on sockets and files.
+//! Stores. The stories about directories run in real time.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use quorate_harness::{Site, copy_directory};
 use quorate_replication::Copies::{All, One, Quorum};
 use quorate_replication::leaderless::{Failed, Refused};
 
+use crate::hosts::simulate;
 use crate::replication::node_config;
 
 #[tokio::test]
@@ -36,13 +37,14 @@ async fn a_store_survives_a_stopped_node_a_lost_directory_and_a_restart() {
     assert_eq!(stores[2].scan(Some(b"long"), 9).await.unwrap(), []);
 }
 
-#[tokio::test]
-async fn requests_above_the_limit_wait_in_their_order() {
-    let site = Site::new();
-    let store = start(node_config(&site, 1, &[1])).await;
-    let outcomes = ends(join_all((0..100).map(|it| store.put("k", [it], One)))).await;
-    assert!(outcomes.iter().all(Result::is_ok));
-    assert_eq!(store.get("k", One).await.unwrap().values, [&[99][..]]);
+#[test]
+fn requests_above_the_limit_wait_in_their_order() {
+    simulate(async |_, [host]| {
+        let store = Store::on_with(&host, "store", |it| it.max_requests = 3).await.unwrap();
+        let outcomes = join_all((0..100).map(|it| store.put("k", [it], One))).await;
+        assert!(outcomes.iter().all(Result::is_ok));
+        assert_eq!(store.get("k", One).await.unwrap().values, [&[99][..]]);
+    });
 }
 
 #[tokio::test]
