@@ -117,6 +117,8 @@ where
         let (core, application) =
             log.replay(&config, |records| build(Start { records, runtime: &runtime, health }))?;
         let (host, commands) = Host::new(core, health.observe(application), POSTED_COMMANDS_MAX);
+        #[cfg(feature = "tracing")]
+        tracing::info!(path = %config.path().display(), "node has started");
 
         let (alive, stopping) = oneshot::channel();
         let (reporter, ended) = oneshot::channel();
@@ -147,6 +149,8 @@ where
         drop(log);
         drop(directory);
         health.set_warning("end", outcome.as_ref().err().map(ToString::to_string));
+        #[cfg(feature = "tracing")]
+        tracing::info!(failed = outcome.is_err(), "node has ended");
         // All handles may be gone.
         _ = reporter.send(outcome);
         Ok(())
