@@ -1,7 +1,7 @@
 //! Runs node programs that use the protocol of Maelstrom, and checks what their clients saw.
 //!
 //! ```text
-//! cargo build --release --examples -p quorate-examples && cd target/release/examples
+//! cargo build --release --examples --features examples && cd target/release/examples
 //! ./sim_maelstrom -w broadcast --bin maelstrom_node --nodes 25 --rate 100 --time 20 \
 //!     --latency 100 --topology grid --nemesis partition
 //! ```

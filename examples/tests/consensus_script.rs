@@ -9,7 +9,7 @@ fn program() -> Command {
     let test = std::env::current_exe().expect("the test has a path");
     let target = test.parent().and_then(Path::parent).expect("tests are in target/*/deps");
     let path = target.join("examples/consensus_script");
-    assert!(path.exists(), "build it first: cargo build --example consensus_script");
+    assert!(path.exists(), "build it first: cargo build --examples --features examples");
     Command::new(path)
 }
 

@@ -1,4 +1,5 @@
-//! The tests of all examples except `kv`. `cargo test -p quorate-examples NAME::` runs one module.
+//! The tests of all examples except `kv`. Run one module with
+//! `cargo test -p quorate-examples --features examples NAME::`.
 
 mod address;
 mod consensus_script;

@@ -39,7 +39,7 @@ fn program() -> PathBuf {
     let test = std::env::current_exe().expect("the test has a path");
     let target = test.parent().and_then(Path::parent).expect("tests are in target/*/deps");
     let path = target.join("examples/sim_check");
-    assert!(path.exists(), "build it first: cargo build --example sim_check");
+    assert!(path.exists(), "build it first: cargo build --examples --features examples");
     path
 }
 

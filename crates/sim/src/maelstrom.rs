@@ -38,7 +38,7 @@
 //! The repository has a command-line runner and a sample node program:
 //!
 //! ```text
-//! cargo build --release --examples -p quorate-examples && cd target/release/examples
+//! cargo build --release --examples --features examples && cd target/release/examples
 //! ./sim_maelstrom -w broadcast --bin maelstrom_node --nodes 5 --nemesis partition
 //! ```
 //!

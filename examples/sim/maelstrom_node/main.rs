@@ -9,7 +9,7 @@
 //! | `lin-kv`, `kafka`, `txn-list-append`, `txn-rw-register` | a state machine over a Raft log |
 //!
 //! ```text
-//! cargo build --release --examples -p quorate-examples
+//! cargo build --release --examples --features examples
 //! cd target/release/examples
 //! ./sim_maelstrom -w broadcast --bin maelstrom_node --nodes 25 --latency 100 --nemesis partition
 //! maelstrom test -w broadcast --bin ./maelstrom_node --node-count 25 --time-limit 20 --rate 100
