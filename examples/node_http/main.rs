@@ -1,7 +1,7 @@
 //! Counts votes in three processes, which answer HTTP requests.
 //!
 //! ```text
-//! cargo build --release --example node_http
+//! cargo build --release --features examples --example node_http
 //! for n in 1 2 3; do target/release/examples/node_http $n & done
 //! curl -X POST localhost:7301/tea     # 1
 //! curl localhost:7303/tea             # 1, at another node

@@ -6,8 +6,10 @@
 
 mod campaigns;
 
+use std::iter;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Mutex;
 use std::thread;
 use std::time::Instant;
 
@@ -62,10 +64,15 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
     }
 
     // Most examples wait, and most campaigns end with one long test. Together they fill two cores.
+    let examples = Mutex::new(examples.into_iter());
+    let next_example = || examples.lock().expect("taking a command does not panic").next();
     let failed = thread::scope(|scope| {
-        let examples = scope.spawn(|| failures(examples));
+        let workers =
+            [(); EXAMPLES_AT_ONCE].map(|()| scope.spawn(|| failures(iter::from_fn(next_example))));
         let mut failed = failures(tests);
-        failed.extend(examples.join().expect("running a command does not panic"));
+        for worker in workers {
+            failed.extend(worker.join().expect("running a command does not panic"));
+        }
         failed
     });
     if failed.is_empty() { Ok(()) } else { Err(format!("these failed: {}", failed.join(", "))) }
@@ -129,7 +136,7 @@ fn full_tests_of(program: &Program, dir: &str) -> Vec<Command> {
 /// Runs one command after the other, and prints the output and the time of each at its end. Returns
 /// the names of those that fail.
 #[expect(clippy::disallowed_methods, reason = "a person waits for this")]
-fn failures(commands: Vec<(String, Command)>) -> Vec<String> {
+fn failures(commands: impl IntoIterator<Item = (String, Command)>) -> Vec<String> {
     let mut failed = Vec::new();
     for (name, mut command) in commands {
         println!("--- {name}");
@@ -147,6 +154,8 @@ fn failures(commands: Vec<(String, Command)>) -> Vec<String> {
     }
     failed
 }
+
+const EXAMPLES_AT_ONCE: usize = 3;
 
 /// The test program of a crate that has its module `simulation`.
 const WITH_SIMULATIONS: &str = "main";
