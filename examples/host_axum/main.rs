@@ -13,11 +13,10 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::serve::ListenerExt as _;
-use quorate::crdt::Replicated;
+use quorate::crdt::{OrSet, Replicated};
+use quorate::membership::Cluster;
 use quorate::transactions::Participant;
 use quorate::{Host, HostConfig, Node, NodeId};
-use quorate_crdt::OrSet;
-use quorate_membership::Cluster;
 use tokio::net::TcpListener;
 
 use crate::state::{Account, Poll};
