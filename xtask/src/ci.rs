@@ -30,7 +30,10 @@ pub fn run(root: &Path, all: bool) -> Result<(), String> {
         steps.extend(for_systems());
     }
     if all {
-        steps.extend(before_a_release(&metadata));
+        let oldest_rustc = env::var("OLDEST_RUSTC").map_err(
+            |_| "ci: set OLDEST_RUSTC to the oldest supported compiler, or run `.ci/run --all`",
+        )?;
+        steps.extend(before_a_release(&metadata, &oldest_rustc));
     }
 
     let started = Instant::now();
@@ -100,7 +103,7 @@ fn have_systems_changed(root: &Path, base: Option<&str>) -> bool {
     shell::git(root, &diff).is_none_or(|files| !files.is_empty())
 }
 
-fn before_a_release(metadata: &Metadata) -> Vec<Step> {
+fn before_a_release(metadata: &Metadata, oldest_rustc: &str) -> Vec<Step> {
     let mut steps = vec![
         // The default members turn on no feature of `quorate`.
         Step::new("clippy --tests -- -D warnings"),
@@ -108,7 +111,7 @@ fn before_a_release(metadata: &Metadata) -> Vec<Step> {
         Step::new("doc --workspace --no-deps --all-features")
             .with("RUSTDOCFLAGS", "-D warnings")
             .in_background(),
-        Step::new("check --manifest-path xtask/fuzz/Cargo.toml")
+        Step::new("check --locked --manifest-path xtask/fuzz/Cargo.toml")
             .with("RUSTFLAGS", "--cfg fuzzing")
             .in_background(),
         Step::new("xtask platforms").in_background(),
@@ -126,13 +129,15 @@ fn before_a_release(metadata: &Metadata) -> Vec<Step> {
         Step::new("xtask soak --minutes 1 --seed 20"),
         Step::new("xtask fuzz wal --seconds 60 --seed 20"),
         Step::new("xtask outside"),
-        Step::new("check --manifest-path benches/peers/Cargo.toml"),
+        Step::new("check --locked --manifest-path benches/peers/Cargo.toml"),
     ];
     steps.extend(MODELS.map(model));
     steps.extend([
         Step::new("hack check --workspace --ignore-private --each-feature"),
-        Step::new("deny check"),
-        oldest_compiler(metadata),
+        oldest_compiler(metadata, oldest_rustc),
+        Step::new("deny check bans licenses sources"),
+        // Last, because a package mirror is not enough: it fetches the database of RustSec.
+        Step::new("deny check advisories"),
     ]);
     steps
 }
@@ -143,7 +148,7 @@ struct Step {
     /// Separated by spaces.
     arguments: String,
     /// An environment variable and its value.
-    variable: Option<(&'static str, &'static str)>,
+    variable: Option<(&'static str, String)>,
     runs_in_background: bool,
 }
 
@@ -152,8 +157,8 @@ impl Step {
         Self { arguments: arguments.into(), variable: None, runs_in_background: false }
     }
 
-    fn with(self, name: &'static str, value: &'static str) -> Self {
-        Self { variable: Some((name, value)), ..self }
+    fn with(self, name: &'static str, value: &str) -> Self {
+        Self { variable: Some((name, value.to_owned())), ..self }
     }
 
     /// Lets the step run beside the preceding one, with the lowest priority. It must only compile.
@@ -179,15 +184,13 @@ impl Step {
 
     /// Returns the command as it is typed in a shell.
     fn line(&self) -> String {
-        let variable = self.variable.map(|(name, value)| format!("{name}={value:?} "));
+        let variable = self.variable.as_ref().map(|(name, value)| format!("{name}={value:?} "));
         format!("{}cargo {}", variable.unwrap_or_default(), self.arguments)
     }
 
     fn command(&self, root: &Path) -> Command {
-        // Only rustup's cargo, which is found by the path, understands `+toolchain`.
-        let names_toolchain = self.arguments.starts_with('+');
-        let mut command = if names_toolchain { Command::new("cargo") } else { shell::cargo(root) };
-        command.current_dir(root).args(self.arguments.split(' ')).envs(self.variable);
+        let mut command = shell::cargo(root);
+        command.args(self.arguments.split(' ')).envs(self.variable.clone());
 
         // Property tests draw the same cases each time, so that a merge does not fail by chance.
         command.env("PROPTEST_RNG_SEED", "20");
@@ -235,12 +238,12 @@ fn model(package: &str) -> Step {
 }
 
 /// Checks the libraries with the oldest supported compiler, unless they state a newer one.
-fn oldest_compiler(metadata: &Metadata) -> Step {
+fn oldest_compiler(metadata: &Metadata, rustc: &str) -> Step {
     let versions = metadata.published().filter_map(|it| it.rust_version.as_deref());
     let oldest = versions.min().unwrap_or_default();
     let packages = metadata.published().filter(|it| it.rust_version.as_deref() == Some(oldest));
     let packages: String = packages.map(|it| format!(" -p {}", it.name)).collect();
-    Step::new(format!("+{oldest} check --lib --bins --all-features{packages}"))
+    Step::new(format!("check --lib --bins --all-features{packages}")).with("RUSTC", rustc)
 }
 
 /// Cargo locks the target directory while it builds, but not while it runs tests. In this time, a
@@ -302,7 +305,8 @@ mod tests {
         assert!(lines.iter().any(|line| line == "cargo test --workspace"), "{lines:?}");
 
         let metadata = Metadata::read(root()).expect("cargo runs");
-        let lines: Vec<String> = before_a_release(&metadata).iter().map(Step::line).collect();
+        let lines: Vec<String> =
+            before_a_release(&metadata, "rustc").iter().map(Step::line).collect();
         assert!(lines.iter().any(|line| line.starts_with("cargo run --release --example kv")));
     }
 
@@ -336,8 +340,8 @@ mod tests {
             package("old", "1.88", None),
             package("private", "1.88", Some(Vec::new())),
         ];
-        let step = oldest_compiler(&Metadata { packages, target_directory: "/t".into() });
-        assert_eq!(step.line(), "cargo +1.88 check --lib --bins --all-features -p old");
+        let step = oldest_compiler(&Metadata { packages, target_directory: "/t".into() }, "/r");
+        assert_eq!(step.line(), r#"RUSTC="/r" cargo check --lib --bins --all-features -p old"#);
     }
 
     #[test]
