@@ -30,7 +30,7 @@ fn every_script_has_the_expected_answers() {
         #[cfg(feature = "coordination")]
         Some(place) => crate::coordination::scripts::tell(place, text),
         #[cfg(not(feature = "coordination"))]
-        Some(_) => Ok(text.to_owned()),
+        Some(_) => Ok::<_, Box<dyn Error>>(text.to_owned()),
         None => Ok(goldenscript::generate(&mut Cluster::new(), text)?),
     });
 }
