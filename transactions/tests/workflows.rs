@@ -1,5 +1,6 @@
 //! Sagas as functions, on a directory.
 
+mod accidents;
 mod detached;
 mod functions;
 mod log;

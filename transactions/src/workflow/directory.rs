@@ -23,7 +23,7 @@ pub(super) async fn start(
         restore.accept_lost_records();
     }
 
-    let runner = OnDirectory::start(config, |start| {
+    let runner = OnDirectory::start(config, &user_runtime, |start| {
         restore.replay(start.records, start.runtime.random(), start.runtime)
     });
     let runner = runner.await?;
@@ -40,9 +40,8 @@ impl Runner for OnDirectory {
         ready(self.post(command)).boxed()
     }
 
-    /// Without peers, nobody can notice an old copy.
     fn refusal_reason(&self) -> BoxFuture<'_, Option<String>> {
-        ready(None).boxed()
+        ready(self.impairment()).boxed()
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {

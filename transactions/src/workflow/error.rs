@@ -2,7 +2,7 @@
 
 use quorate_core::Certainty;
 #[cfg(feature = "directory")]
-use quorate_transport::CallError;
+use quorate_transport::{CallError, CommandError as QueueError};
 
 use super::{Cause, Failed};
 use crate::saga::flow::SignalError;
@@ -73,7 +73,9 @@ impl Error {
     pub(super) fn of_call<E: Into<Self> + std::error::Error>(error: CallError<E>) -> Self {
         match error {
             CallError::Refused(refusal) => refusal.into(),
-            CallError::Ended => Self::Unavailable("the sagas have stopped: see `problems`".into()),
+            CallError::Ended | CallError::Command(QueueError::Closed) => {
+                Self::Unavailable("the sagas have stopped: `stopped` returns the cause".into())
+            }
             other => Self::Unavailable(other.to_string().into()),
         }
     }

@@ -31,7 +31,7 @@ impl Workflows {
     /// Opens a directory, and continues its open sagas. `config` is a path, or a [`Config`].
     ///
     /// Functions and steps run on the tokio runtime of the caller, or on a background one if there
-    /// is none.
+    /// is none. The sagas stop if that runtime shuts down.
     ///
     /// # Errors
     ///
@@ -42,8 +42,7 @@ impl Workflows {
         config: impl Into<Config>,
         functions: Functions<S>,
     ) -> Result<Self, StartError> {
-        let runtime = quorate_transport::any_runtime::current_runtime();
-        Self::launch(runtime.map_err(StartError::Thread)?, config.into(), functions).await
+        Self::start_on(quorate_transport::Tokio, config, functions).await
     }
 
     /// Like `start`, and runs functions and steps on `runtime`, such as `quorate_transport::Smol`.
@@ -57,7 +56,7 @@ impl Workflows {
         config: impl Into<Config>,
         functions: Functions<S>,
     ) -> Result<Self, StartError> {
-        Self::launch(AnyRuntime::new(runtime), config.into(), functions).await
+        Self::launch(directory::user_runtime(runtime)?, config.into(), functions).await
     }
 
     /// Runs sagas as the part `name` of `host`, whose peers notice an old copy of the directory.
@@ -179,7 +178,7 @@ impl Workflows {
     ///
     /// # Errors
     ///
-    /// [`StopError`] if the disk has failed.
+    /// [`StopError`] if the disk has failed, or the runtime has ended.
     pub async fn stopped(&self) -> Result<(), StopError> {
         self.runner.stopped().await
     }
@@ -211,7 +210,6 @@ impl Workflows {
         config: Config,
         functions: Functions<S>,
     ) -> Result<Self, StartError> {
-        directory::check_real_time(&runtime)?;
         let registry = functions.into_registry().map_err(invalid)?;
         let max_value_bytes = config.sagas.max_output_bytes;
         let launch = Launch::of_functions(config.sagas, Arc::clone(&registry));

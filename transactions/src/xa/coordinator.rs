@@ -7,7 +7,6 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::{select, try_join_all};
 use futures::{FutureExt as _, StreamExt as _};
 use quorate_core::{Instant, Runtime, Timer as _};
-use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::directory::{self, Runner};
 
 use super::dispatcher::{Caller, Dispatcher, attempt};
@@ -18,8 +17,8 @@ use crate::Decision;
 /// Commits work in several [resources](super::Resource), or in none. Cheap to clone.
 ///
 /// It has a log in a directory, and opens no port. Resources are called on a thread of its own,
-/// within the tokio runtime of its start if there is one. That runtime must outlive it. Dropping
-/// the last clone stops it. The [module](super) has the manual.
+/// within the tokio runtime of its start, or a background one if there is none. It stops when its
+/// last clone is dropped, or that runtime shuts down. The [module](super) has the manual.
 ///
 /// # Examples
 ///
@@ -71,8 +70,7 @@ impl Coordinator {
     ///
     /// As for `start`. A simulated runtime is refused, because the log has threads.
     pub async fn start_on(runtime: impl Runtime, config: Config) -> Result<Self, StartError> {
-        let runtime = AnyRuntime::new(runtime);
-        directory::check_real_time(&runtime)?;
+        let runtime = directory::user_runtime(runtime)?;
         let mut settings = config.check()?;
         let timeout = config.timeout;
         let mut place = directory::Config::new(&config.data, "xa");
@@ -80,7 +78,7 @@ impl Coordinator {
         place.accept_lost_records = config.accept_lost_records;
 
         let (sender, jobs) = mpsc::unbounded();
-        let runner = Runner::start(place, move |start| {
+        let runner = Runner::start(place, &runtime, move |start| {
             settings.seed = start.runtime.random();
             let core = Core::new(settings, start.records, start.runtime.now())?;
             Ok((core, Dispatcher::new(config, sender, start.health.clone())))
@@ -169,7 +167,8 @@ impl Coordinator {
     ///
     /// # Errors
     ///
-    /// [`StopError`] if its disk has failed. Start it again to finish the prepared branches.
+    /// [`StopError`] if its disk has failed, or its runtime has ended. Start it again to finish the
+    /// prepared branches.
     pub async fn stopped(&self) -> Result<(), StopError> {
         self.runner.stopped().await
     }

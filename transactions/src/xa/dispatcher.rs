@@ -19,6 +19,7 @@ use super::error::refused;
 use super::protocol::{Call, Core, Delivery, Outcome, Refusal, Verb};
 use super::{BoxError, Branch, BranchState, CommitError, Config, RequestError, Xid};
 use crate::Decision;
+use crate::saga::message::describe_panic;
 
 /// The application of the core.
 pub(super) struct Dispatcher {
@@ -203,6 +204,6 @@ pub(super) async fn attempt<T>(
             let message = format!("no answer within {} ms", timeout.as_millis());
             Err(io::Error::new(io::ErrorKind::TimedOut, message).into())
         }
-        Err(_) => Err("the resource has panicked".into()),
+        Err(panic) => Err(format!("the resource has {}", describe_panic(&*panic)).into()),
     }
 }

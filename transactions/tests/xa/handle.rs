@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use quorate_harness::wait_async::{ends, until};
 use quorate_transactions::Certainty as _;
 use quorate_transactions::xa::{
-    BoxError, Branch, CommitError, Config, Coordinator, RequestError, Resource, StartError, Xid,
+    BoxError, Branch, CommitError, Config, Coordinator, RequestError, Resource, StartError,
+    StopError, Xid,
 };
 use tokio::task::yield_now;
 
@@ -90,6 +91,18 @@ fn a_coordinator_needs_no_tokio_and_refuses_wrong_use() {
     });
 }
 
+#[test]
+fn a_coordinator_stops_with_its_runtime() {
+    let data = tempfile::tempdir().unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let config = Config::new(data.path()).resource(&account("a"));
+    let coordinator = runtime.block_on(Coordinator::start(config)).unwrap();
+    drop(runtime);
+
+    let stopped = tokio::runtime::Runtime::new().unwrap().block_on(ends(coordinator.stopped()));
+    assert!(matches!(stopped, Err(StopError::RuntimeEnded)), "{stopped:?}");
+}
+
 #[tokio::test]
 async fn a_commit_that_is_dropped_at_any_await_is_atomic() {
     let data = tempfile::tempdir().unwrap();
@@ -125,6 +138,7 @@ async fn a_resource_that_hangs_or_panics_stalls_no_other() {
     let hanging = tokio::spawn(async move { clone.commit(branches).await });
     until(async || !hangs.prepared.lock().is_empty()).await;
     let error = ends(coordinator.commit(transfer(a, panics))).await.unwrap_err();
+    assert!(error.to_string().contains("as planned"), "{error}");
     assert!(matches!(error, CommitError::Aborted { resource, .. } if resource == "panics"));
     ends(coordinator.commit(transfer(a, b))).await.unwrap();
     coordinator.stop().await;

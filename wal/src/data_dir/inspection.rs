@@ -94,8 +94,8 @@ impl LogProgress {
     }
 }
 
-const RESTART_LOSES_DATA: &str = "a restart loses its data: restart this node only if the others \
-                                  have theirs, and else save the state first";
+const RESTART_LOSES_DATA: &str = "a restart loses its data: unless other nodes have theirs, move \
+                                  the files back or save the state first";
 
 /// The average rate of the verification. It is too low to slow writes down.
 const SCRUB_BYTES_PER_STEP: u64 = 1 << 20;

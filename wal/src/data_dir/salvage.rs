@@ -59,7 +59,7 @@ impl DataDir {
             return Ok(None);
         }
         let _lock = self.lock(LOCK)?;
-        let log = DamagedLog::open(&self.disk).map_err(io::Error::other)?;
+        let log = DamagedLog::open(&self.disk).map_err(with_last_resort)?;
         if log.recovered.damaged.is_empty() && log.recovered.lost.is_empty() {
             return Ok(None);
         }
@@ -127,6 +127,19 @@ impl fmt::Display for Salvaged {
             self.place.display()
         )
     }
+}
+
+/// Adds the remaining remedy if even a salvage finds the log corrupt.
+fn with_last_resort(error: CopyError) -> io::Error {
+    if let CopyError::Read(source) = &error
+        && let Some(cause) = source.get_ref().filter(|cause| DataDir::is_salvageable(*cause))
+    {
+        return io::Error::other(format!(
+            "no record can be salvaged ({cause}): restore a backup, or empty the directory to \
+             start without its data"
+        ));
+    }
+    io::Error::other(error)
 }
 
 fn copy_readable(

@@ -81,6 +81,11 @@ impl Directory {
     /// Those of the file system. They name the path.
     pub fn new(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
+        if let Some(file) = path.ancestors().find(|it| it.is_file()) {
+            let reason = format!("{} is a file: name a directory", file.display());
+            return Err(io::Error::new(io::ErrorKind::NotADirectory, reason));
+        }
+
         let is_missing = |it: &&Path| !it.is_dir();
         let missing = path.ancestors().take_while(is_missing).count();
         repeat(|| private::create_directories(&path)).map_err(name(&path))?;

@@ -74,8 +74,8 @@ pub enum StartError {
     },
     /// The end of the log is corrupt or missing, so acknowledged records may be lost.
     #[error(
-        "the log in {path} may have lost acknowledged records: empty the directory if the peers \
-         have its data, or start once with `accept_lost_records`"
+        "the log in {path} may have lost acknowledged records: if peers have its data, empty the \
+         directory; if it is the only copy, start once with `accept_lost_records`"
     )]
     LostRecords {
         /// The directory.
@@ -87,8 +87,9 @@ pub enum StartError {
     /// records. It moves the corrupt files into a subdirectory such as `damaged-1`, where the file
     /// `LOST` lists the records that are gone.
     #[error(
-        "the log in {path} is corrupt: empty the directory if the peers have its data, or start \
-         once with `accept_lost_records`, which keeps the readable records and lists the others"
+        "the log in {path} is corrupt: if peers have its data, empty the directory; if it is the \
+         only copy, start once with `accept_lost_records`, which keeps the readable records and \
+         lists the others"
     )]
     Damaged {
         /// The directory.
@@ -138,6 +139,9 @@ pub enum StopError {
     /// `Store` keeps its files, and fetches only the missing data.
     #[error("the data directory is an old copy: start the node again, and its peers rebuild it")]
     WentBack,
+    /// The async runtime that ran your code, such as the steps of workflows, has shut down.
+    #[error("the async runtime of the start has ended: start again on a runtime that lasts")]
+    RuntimeEnded,
 }
 
 #[cfg(feature = "tls")]

@@ -148,6 +148,14 @@ impl OwnDirectory {
         self.is_new
     }
 
+    /// Fails if the directory has no trace of a log, although it names its owner.
+    pub(super) fn require_log(&self, config: &Config) -> Result<(), StartError> {
+        if self.files.contents().map_err(config.failed())? == Contents::NoLog {
+            return Err(StartError::NoData { path: config.path() });
+        }
+        Ok(())
+    }
+
     /// Returns whether the directory or one of its `SUBDIRECTORIES` once had a log that is now
     /// gone.
     fn has_lost_log(&self) -> io::Result<bool> {

@@ -5,7 +5,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
 use std::sync::{Arc, Weak};
-use std::thread::{self, JoinHandle};
+use std::thread;
 
 use bytes::Bytes;
 use futures::channel::{mpsc, oneshot};
@@ -16,6 +16,8 @@ use parking_lot::Mutex;
 use quorate_core::{Closed, Instant, NodeId, Protocol, RequestError, Transport, Wire};
 use quorate_wal::data_dir::Run;
 
+use super::abandoned::{self, CoreThread, Starting};
+use super::user_runtime::end_of;
 use super::{BoxError, Config, Health, Observed, OwnDirectory, StartError, StopError, open_log};
 use crate::any_runtime::AnyRuntime;
 use crate::{Application, CommandError, Handle, Host, ThreadTimer, drive};
@@ -60,11 +62,11 @@ type Ending = Shared<BoxFuture<'static, Result<(), StopError>>>;
 /// Stops the core when it is dropped.
 struct Owner {
     node: Arc<Node>,
-    thread: Option<JoinHandle<Result<(), StartError>>>,
+    thread: Option<CoreThread>,
 }
 
-/// A transport without peers, which is closed when the sender of its channel is dropped.
-struct NoPeers(Shared<oneshot::Receiver<Infallible>>);
+/// A transport without peers, which is closed once its future is ready.
+struct NoPeers(Shared<BoxFuture<'static, ()>>);
 
 impl<P, A> Runner<P, A>
 where
@@ -73,25 +75,36 @@ where
 {
     /// Opens the directory, and runs the core that `build` makes from its records.
     ///
-    /// If the future is dropped, the directory stays in use until the replay has ended.
+    /// The core stops if `user_runtime` shuts down. If the future is dropped, the directory stays
+    /// in use until the replay has ended; another start in this process waits for that.
     ///
     /// # Errors
     ///
     /// See [`StartError`].
     pub async fn start(
         config: Config,
+        user_runtime: &AnyRuntime,
         build: impl FnOnce(Start<'_, P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
     ) -> Result<Self, StartError> {
         if config.path().as_os_str().is_empty() {
             return Err(StartError::Invalid { key: "data", reason: "name a directory".to_owned() });
         }
 
+        let path = config.path();
+        let earlier_starts = abandoned::take(&path);
+        let runtime_end = end_of(user_runtime);
         let (announcer, started) = oneshot::channel();
         let builder = thread::Builder::new().name("quorate-core".to_owned());
-        let thread = builder.stack_size(STACK_BYTES).spawn(|| Self::run(config, build, announcer));
-        let thread = thread.map_err(StartError::Thread)?;
+        let thread = builder.stack_size(STACK_BYTES).spawn(|| {
+            earlier_starts.into_iter().for_each(|thread| _ = thread.join());
+            Self::run(config, build, announcer, runtime_end)
+        });
 
-        let Ok(mut runner) = started.await else {
+        let starting = Starting::new(path, thread.map_err(StartError::Thread)?);
+        let started = started.await;
+        let thread = starting.finish();
+
+        let Ok(mut runner) = started else {
             // The start has failed. The thread is about to exit, so joining it is quick.
             let result = thread.join().unwrap_or_else(|panic| resume_unwind(panic));
             return Err(result.expect_err("a core that has started announces that"));
@@ -106,6 +119,7 @@ where
         config: Config,
         build: impl FnOnce(Start<'_, P::Record>) -> Result<(P, A), BoxError>,
         announcer: oneshot::Sender<Self>,
+        runtime_end: oneshot::Receiver<Infallible>,
     ) -> Result<(), StartError> {
         let health = &config.health;
         let (spawner, tasks) = mpsc::unbounded();
@@ -113,6 +127,9 @@ where
         let runtime = AnyRuntime::offline(timer, spawner);
 
         let directory = OwnDirectory::acquire(&config)?;
+        if !config.creates_directory {
+            directory.require_log(&config)?;
+        }
         let (log, upkeep) = directory.open(&config, &runtime, || open_log(&config, &runtime))?;
         let (core, application) =
             log.replay(&config, |records| build(Start { records, runtime: &runtime, health }))?;
@@ -121,6 +138,8 @@ where
         tracing::info!(path = %config.path().display(), "node has started");
 
         let (alive, stopping) = oneshot::channel();
+        let runtime_end = runtime_end.shared();
+        let closing = select(stopping, runtime_end.clone()).map(drop).boxed().shared();
         let (reporter, ended) = oneshot::channel();
         let node = Node {
             runtime: runtime.clone(),
@@ -139,10 +158,13 @@ where
 
             // If the caller has dropped its future, this drops `alive`, which stops the core.
             _ = announcer.send(Self { commands, node: Arc::new(node), owner: None });
-            let driver = drive(host, NoPeers(stopping.shared()), &log.storage, runtime);
+            let driver = drive(host, NoPeers(closing), &log.storage, runtime);
             Ok::<_, StartError>(block_on_with_tasks(driver, tasks))
         })?;
-        let outcome = outcome.and_then(|()| block_on(log.close()));
+        let mut outcome = outcome.and_then(|()| block_on(log.close()));
+        if outcome.is_ok() && runtime_end.peek().is_some() {
+            outcome = Err(StopError::RuntimeEnded);
+        }
 
         // Free the directory before anyone hears of the end. `directory` has the file lock.
         drop(upkeep);
@@ -226,6 +248,13 @@ impl<P, A> Runner<P, A> {
         self.node.health.warnings(self.node.run.upgrade().as_deref()).into_values().collect()
     }
 
+    /// Returns why the log takes no writes, such as that its files were deleted. A full disk is not
+    /// among these reasons.
+    #[must_use]
+    pub fn impairment(&self) -> Option<String> {
+        self.node.run.upgrade()?.impairment()
+    }
+
     /// Returns whether the log refuses writes.
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
@@ -271,22 +300,9 @@ impl Transport for NoPeers {
     async fn send(&self, _: NodeId, _: Bytes) {}
 
     async fn recv(&self) -> Result<(NodeId, Bytes), Closed> {
-        _ = self.0.clone().await;
+        self.0.clone().await;
         Err(Closed)
     }
-}
-
-/// Checks that `runtime` can run the user's code beside a [`Runner`].
-///
-/// # Errors
-///
-/// [`StartError::Invalid`] if its time is virtual, because the threads of a runner need real time.
-pub fn check_real_time(runtime: &AnyRuntime) -> Result<(), StartError> {
-    if runtime.is_simulated() {
-        let reason = "a directory needs real time: use a host in a simulation".to_owned();
-        return Err(StartError::Invalid { key: "runtime", reason });
-    }
-    Ok(())
 }
 
 /// Runs `driver` to its end, and meanwhile all `tasks`. A panic of either ends both.
