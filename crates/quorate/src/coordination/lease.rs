@@ -163,7 +163,7 @@ impl Lease {
 impl Lock {
     /// Returns the fencing token, which is greater than those of all earlier holders. Send it with
     /// each request to other servers, which refuse outdated ones by a
-    /// [`GenerationClock`](quorate_clocks::GenerationClock).
+    /// [`GenerationClock`](crate::clocks::GenerationClock).
     #[must_use]
     #[doc(alias = "fencing token")]
     pub const fn token(&self) -> Generation {

@@ -32,9 +32,8 @@ use super::{Value, value};
 ///
 /// ```rust,no_run
 /// use quorate::NodeId;
-/// use quorate::crdt::Replicated;
+/// use quorate::crdt::{OrSet, Replicated};
 /// use quorate::host::Config;
-/// use quorate_crdt::OrSet;
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]

@@ -35,7 +35,7 @@ impl Replica {
     /// ```
     /// use quorate::host::RequestError;
     /// use quorate::replication::Replica;
-    /// use quorate_replication::quorate_wal::{Compaction, Keyed};
+    /// use quorate::replication::quorate_wal::{Compaction, Keyed};
     ///
     /// /// An entry is `name=value`, or only `name` to delete the value.
     /// fn key_of(entry: &[u8]) -> Keyed<'_> {

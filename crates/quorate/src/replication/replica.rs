@@ -126,8 +126,8 @@ impl Replica {
     ///
     /// use quorate::host::{Config, StartError};
     /// use quorate::replication::Replica;
+    /// use quorate::replication::primary::Roles;
     /// use quorate::{Node, StateMachine};
-    /// use quorate_replication::primary::Roles;
     /// use serde::{Deserialize, Serialize};
     ///
     /// #[derive(Clone, Default, Deserialize, Serialize)]

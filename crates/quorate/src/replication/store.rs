@@ -168,9 +168,8 @@ impl Store {
     /// # Examples
     ///
     /// ```rust,no_run
-    /// use quorate::replication::Store;
-    /// use quorate_replication::Copies;
-    /// use quorate_replication::leaderless::{Failed, Scan};
+    /// use quorate::replication::leaderless::{Failed, Scan};
+    /// use quorate::replication::{Copies, Store};
     ///
     /// async fn count_carts(store: &Store) -> Result<usize, Failed> {
     ///     let mut count = 0;
