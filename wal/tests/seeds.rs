@@ -1,6 +1,6 @@
 //! The seeds for fuzzing: the released bytes, one file for each, in `xtask/fuzz/seeds/<target>`.
 //!
-//! `UPDATE_GOLDENFILES=1 cargo test -p quorate-wal --test seeds` writes the files.
+//! `UPDATE_GOLDENFILES=1 cargo test -p quorate-wal seeds::` writes the files.
 
 use std::collections::BTreeMap;
 use std::fs;

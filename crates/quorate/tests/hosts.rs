@@ -35,6 +35,15 @@ pub(crate) struct World {
     disks: Arc<Mutex<BTreeMap<(NodeId, String), Disk>>>,
 }
 
+#[cfg_attr(
+    not(any(
+        feature = "consensus",
+        feature = "crdt",
+        feature = "replication",
+        feature = "transactions"
+    )),
+    expect(dead_code, reason = "only the tests of these modules restart and wait")
+)]
 impl World {
     /// Stops `host`, and starts it again without parts.
     pub(crate) async fn restart(&self, host: Host) -> Host {

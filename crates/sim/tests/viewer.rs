@@ -1,7 +1,7 @@
 //! Tests the outputs of a recording: the page in a real browser, the SVG file, the log for
 //! `ShiViz`, and the file format.
 //!
-//! `LOOK=folder cargo test -p quorate-sim --test viewer look` writes the pictures of an example to
+//! `LOOK=folder cargo test -p quorate-sim viewer::look` writes the pictures of an example to
 //! a folder.
 
 mod any;
