@@ -15,8 +15,8 @@ use std::error::Error;
 use std::path::Path;
 
 use quorate::crdt::{OrSet, Replicated, Value};
-use quorate::quorate_core::File;
 use quorate::{Bytes, Host, HostConfig, Node, NodeId, StateMachine};
+use quorate_core::File;
 use quorate_sim::kit;
 use quorate_transport::Smol;
 use quorate_wal::Directory;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 
-use quorate::quorate_core::{Bytes, Closed, NodeId, Transport};
+use quorate_core::{Bytes, Closed, NodeId, Transport};
 use smol::net::UdpSocket;
 use socket2::SockRef;
 
