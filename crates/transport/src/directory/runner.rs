@@ -96,7 +96,10 @@ where
         let (announcer, started) = oneshot::channel();
         let builder = thread::Builder::new().name("quorate-core".to_owned());
         let thread = builder.stack_size(STACK_BYTES).spawn(|| {
-            earlier_starts.into_iter().for_each(|thread| _ = thread.join());
+            for earlier_start in earlier_starts {
+                // Its caller is gone, so only its release of the directory matters.
+                _ = earlier_start.join();
+            }
             Self::run(config, build, announcer, runtime_end)
         });
 
