@@ -7,9 +7,10 @@ use std::hint::black_box;
 use std::num::NonZeroU16;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, criterion_group, criterion_main};
+use quorate_clocks::source::CachedSource;
 use quorate_clocks::{
-    CachedSource, CausalContext, DvvSet, HybridClock, IntervalTreeClock, NodeId, Revision,
-    RevisionStore, SystemSource, Timestamp, VersionVector, VersionedStore,
+    CausalContext, DvvSet, HybridClock, IntervalTreeClock, NodeId, Revision, RevisionStore,
+    SystemSource, Timestamp, VersionVector, VersionedStore,
 };
 
 fn hybrid(c: &mut Criterion) {

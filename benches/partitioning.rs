@@ -8,9 +8,10 @@ use std::num::NonZeroU32;
 
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use quorate_core::{Instant, Output, Protocol as _};
+use quorate_partitioning::hash::KeyHash as _;
 use quorate_partitioning::mover::{Message, Order, Task};
 use quorate_partitioning::{
-    Assignment, Bounded, Goal, Host, JumpNodes, KeyHash as _, LoadFactor, Maglev, Node, NodeId,
+    Assignment, Bounded, Goal, JumpNodes, LoadFactor, Maglev, Node, NodeId, PartitionHost,
     PartitionId, Placement, Rendezvous, Ring, TableSize, Xxh3, ZoneRule, host, jump, plan,
 };
 
@@ -108,7 +109,7 @@ fn changes(c: &mut Criterion) {
 /// Checks that a host may write to a partition, as it does before every write.
 fn check(c: &mut Criterion) {
     let now = Instant::default();
-    let mut host = Host::new(host::Config::new(1_024), [], 0, now);
+    let mut host = PartitionHost::new(host::Config::new(1_024), [], 0, now);
     for partition in (0..1_024).map(PartitionId) {
         let message =
             Message::Order { term: 1, task: Task { partition, epoch: 1, order: Order::Serve } };

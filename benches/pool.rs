@@ -19,7 +19,7 @@ fn calls(c: &mut Criterion) {
     let socket = UdpSocket::bind(any_port).unwrap();
     let mut config = Config::new(NodeId(1), socket.local_addr().unwrap());
     config.metadata = server.address().to_string().into();
-    let cluster = Cluster::join(config, socket, &[], |_| {}).unwrap();
+    let cluster = Cluster::join("bench", config, socket, &[], |_| {}).unwrap();
     let pool = Pool::with_config(Tokio, cluster.changes(), Default::default()).unwrap();
     c.bench_function("pool/by the balancer", |b| {
         b.iter(|| runtime.block_on(pool.call(Call::new("get"))).unwrap());

@@ -17,11 +17,12 @@ use quorate_resilience::balance::{
 use quorate_resilience::breaker::{Config, Window};
 use quorate_resilience::health::{OutlierConfig, Outliers, ProbeConfig, Prober};
 use quorate_resilience::hedge::hedge;
+use quorate_resilience::rate::Keyed;
 use quorate_resilience::retry::{Budget, Class, Policy, Retry, retry};
 use quorate_resilience::traffic::{Route, Router};
 use quorate_resilience::{
     Balancer, Bulkhead, CircuitBreaker, Codel, Endpoint, Endpoints, Fallback, Flight, Gcra, Hedge,
-    Idempotent, Keyed, Outcome, Quota, Shedder, SlidingWindow,
+    Idempotent, Outcome, Quota, Shedder, SlidingWindow,
 };
 use quorate_sim::VirtualTime;
 

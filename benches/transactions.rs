@@ -115,7 +115,7 @@ fn percolator(c: &mut Criterion) {
 
 fn locks(c: &mut Criterion) {
     let lock = |table: &mut Table, number: u64| {
-        let id = TransactionId { coordinator: NODES[0], start: 1, number };
+        let id = TransactionId { coordinator: NODES[0], generation: 1, number };
         let answer = table.acquire(id, number, number.to_be_bytes(), Mode::Exclusive);
         assert_eq!(answer, Ok(Answer::Granted));
         id

@@ -3,9 +3,9 @@
 //! A *stamp* is a wall time in milliseconds plus a counter. To keep stamps unique across restarts,
 //! a clock can have a *ceiling*: a limit stored on disk, above which it issues and accepts nothing.
 //! A restarted clock begins above it. Each new ceiling is one *window* ahead of the wall clock.
-//!
-//! `Rule` has the algorithm. `HybridState` applies it to plain fields, and `HybridClock` to
-//! atomics.
+
+// `Rule` has the algorithm. `HybridState` applies it to plain fields, and `HybridClock` to
+// atomics.
 
 mod builder;
 mod clock;
@@ -86,7 +86,8 @@ pub enum TickError {
         until: Wall,
     },
     /// The clock is further ahead of the wall clock than `max_lead`. Either the wall clock was set
-    /// back, or peers sent stamps that are too far ahead.
+    /// back, or it was wrong before. Peers would reject the stamps. Correct the wall clock. If it
+    /// is right, make a new clock, and deal with the stored stamps that are ahead.
     #[error("the clock is {lead:?} ahead of the wall clock, at most {limit:?} is allowed")]
     TooFarAhead {
         /// How far the clock is ahead.
@@ -248,7 +249,7 @@ struct Rule {
 impl Rule {
     const DEFAULT: Self = Self {
         max_ahead_millis: 500,
-        max_lead_millis: u64::MAX,
+        max_lead_millis: 60_000,
         window_millis: 0,
         waits_for: Timestamp::MIN,
     };

@@ -5,48 +5,57 @@
 
 #[cfg(feature = "serde")]
 pub mod as_text;
-mod bound;
+pub mod bound;
 mod context;
 mod dotted;
-mod generation;
-mod hybrid;
+pub mod generation;
+pub mod hybrid;
 mod interval_tree;
-mod lamport;
+pub mod lamport;
 #[cfg(feature = "serde")]
 mod serde_forms;
 mod siblings;
-mod skew;
-mod snowflake;
-mod source;
+pub mod skew;
+pub mod snowflake;
+pub mod source;
 mod sync;
-mod timestamp;
-mod vector;
-mod versions;
+pub mod timestamp;
+pub mod vector;
+pub mod versions;
 
-pub use bound::{
-    BoundTracker, CommitWait, NoClock, ReadWindow, SyncReport, SyncStatus, Visibility, Wait,
-};
+#[doc(inline)]
+pub use bound::CommitWait;
+pub use bound::{BoundTracker, ReadWindow, SyncReport, SyncStatus, Visibility, Wait};
 pub use context::CausalContext;
 pub use dotted::DottedVersion;
-pub use generation::{Generation, GenerationClock, Seen};
-pub use hybrid::{
-    BuildError, HybridClock, HybridClockBuilder, HybridState, ObserveError, Remote, Reservation,
-    Restart, TickError,
-};
+#[doc(inline)]
+pub use generation::GenerationClock;
+pub use generation::{Generation, Seen};
+#[doc(inline)]
+pub use hybrid::HybridClock;
+pub use hybrid::{HybridClockBuilder, HybridState, ObserveError, Restart, TickError};
 pub use interval_tree::IntervalTreeClock;
-pub use lamport::{Exhausted, LamportClock, LamportTime, StepTooLarge};
+pub use lamport::Exhausted;
+#[doc(inline)]
+pub use lamport::LamportClock;
 pub use siblings::DvvSet;
 pub use skew::{Jump, JumpMonitor, Sample, SkewMonitor, Verdict};
-pub use snowflake::{NoWorker, SnowflakeIds};
-pub use source::{CachedSource, ManualSource, SystemSource};
-pub use timestamp::{NoTimestamp, Stamp, Timestamp};
-pub use vector::{Dot, VectorClock, VersionVector};
-pub use versions::{
-    Batch, Change, Collected, CompactError, Compacted, Compaction, ReadError, Revision,
-    RevisionEntry, RevisionStore, VersionedStore, WriteTooOld,
-};
+#[doc(inline)]
+pub use snowflake::SnowflakeIds;
+pub use source::{ManualSource, SystemSource};
+pub use timestamp::Stamp;
+#[doc(inline)]
+pub use timestamp::Timestamp;
+pub use vector::Dot;
+#[doc(inline)]
+pub use vector::{VectorClock, VersionVector};
+#[doc(inline)]
+pub use versions::VersionedStore;
+pub use versions::{Revision, RevisionStore};
 
+#[doc(no_inline)]
 pub use bytes::Bytes;
+#[doc(no_inline)]
 pub use quorate_core::{
     self, ClockBound, DecodeError, Instant, NodeId, ParseIdError, TimeSource, Unbounded, Wall,
 };

@@ -1,4 +1,4 @@
-//! Wall clocks. This is the only file of the crate that reads the clock of the operating system.
+//! Wall clocks: that of the operating system, a cached one, and one for tests.
 //!
 //! The clocks of this crate accept any other [`TimeSource`] too, such as the one of a simulator.
 

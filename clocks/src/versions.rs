@@ -1,6 +1,6 @@
 //! Versioned values: reads at a past time, until the old versions are collected.
-//!
-//! Each key has a chain of versions. The collector only visits keys whose chain has garbage.
+
+// Each key has a chain of versions. The collector only visits keys whose chain has garbage.
 
 mod chain;
 mod revisions;

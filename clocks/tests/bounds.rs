@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use quorate_clocks::bound::NoClock;
+use quorate_clocks::lamport::LamportTime;
 use quorate_clocks::{
     BoundTracker, CausalContext, ClockBound, Dot, DvvSet, Exhausted, Generation, GenerationClock,
-    HybridState, Instant, IntervalTreeClock, Jump, JumpMonitor, LamportClock, LamportTime, NoClock,
-    NodeId, ReadWindow, Sample, Seen, SkewMonitor, SyncReport, SyncStatus, TickError, Timestamp,
-    Unbounded, VectorClock, Verdict, VersionVector, Visibility, Wall,
+    HybridState, Instant, IntervalTreeClock, Jump, JumpMonitor, LamportClock, NodeId, ReadWindow,
+    Sample, Seen, SkewMonitor, SyncReport, SyncStatus, TickError, Timestamp, Unbounded,
+    VectorClock, Verdict, VersionVector, Visibility, Wall,
 };
 
 const SECOND: u64 = 1_000_000_000;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use quorate_clocks::hybrid::BuildError;
 use quorate_clocks::{
-    BuildError, HybridClock, HybridState, ManualSource, ObserveError, Restart, TickError,
-    Timestamp, Wall,
+    HybridClock, HybridState, ManualSource, ObserveError, Restart, TickError, Timestamp, Wall,
 };
 
 fn wall(millis: u64) -> Wall {
@@ -207,7 +207,24 @@ fn a_clock_too_far_ahead_of_the_wall_clock_stops() {
     assert!(matches!(error, TickError::TooFarAhead { lead, .. } if 3_599 < lead.as_secs()));
     assert_eq!(clock, before);
     // Without a limit, it continues.
-    let mut clock = HybridState::default();
+    let mut clock = HybridState::builder().max_lead(Duration::MAX).state().expect("it is valid");
     let last = clock.tick(wall(3_600_000)).expect("the clock can issue a stamp");
     assert!(last < clock.tick(wall(0)).expect("the clock can issue a stamp"));
+}
+
+#[test]
+fn a_default_clock_that_has_read_a_wrong_time_stops_once_the_wall_clock_is_repaired() {
+    const YEAR: u64 = 365 * 24 * 3_600_000;
+    let source = ManualSource::new(wall(YEAR));
+    let clock = HybridClock::builder(&source).build().expect("the defaults are valid");
+    let mut state = HybridState::default();
+    clock.now().expect("nothing shows that the time is wrong");
+    state.tick(wall(YEAR)).expect("nothing shows that the time is wrong");
+
+    for (millis, is_too_far) in [(3_600_000, true), (YEAR - 60_001, true), (YEAR - 60_000, false)] {
+        source.set(wall(millis));
+        for outcome in [clock.now(), state.tick(wall(millis))] {
+            assert_eq!(matches!(outcome, Err(TickError::TooFarAhead { .. })), is_too_far);
+        }
+    }
 }

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use quorate_clocks::lamport::LamportTime;
 use quorate_clocks::{
-    Dot, Generation, HybridClock, LamportTime, NodeId, Revision, Stamp, Timestamp, VectorClock,
+    Dot, Generation, HybridClock, NodeId, Revision, Stamp, Timestamp, VectorClock,
 };
 
 #[test]

@@ -16,4 +16,5 @@ mod serde_laws;
 #[cfg(feature = "serde")]
 mod serde_properties;
 mod simulation;
+mod snowflake;
 mod threads;

@@ -2,9 +2,10 @@
 
 use std::fmt::Debug;
 
+use quorate_clocks::lamport::LamportTime;
 use quorate_clocks::{
-    CausalContext, Dot, DottedVersion, DvvSet, Generation, IntervalTreeClock, LamportTime, NodeId,
-    Revision, RevisionStore, Stamp, Timestamp, VectorClock, VersionVector, VersionedStore, Wall,
+    CausalContext, Dot, DottedVersion, DvvSet, Generation, IntervalTreeClock, NodeId, Revision,
+    RevisionStore, Stamp, Timestamp, VectorClock, VersionVector, VersionedStore, Wall,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;

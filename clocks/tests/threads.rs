@@ -5,7 +5,8 @@
 use std::sync::Arc;
 use std::thread;
 
-use quorate_clocks::{CachedSource, HybridClock, SystemSource, Timestamp};
+use quorate_clocks::source::CachedSource;
+use quorate_clocks::{HybridClock, SystemSource, Timestamp};
 
 #[test]
 fn a_million_stamps_of_four_threads_are_unique() {

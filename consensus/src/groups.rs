@@ -320,7 +320,7 @@ impl Groups {
 
     fn handle_raft_message(&mut self, from: NodeId, number: u32, message: raft::Message) {
         // On a slow link, such a reply is always in transit when the leader falls asleep.
-        let is_work = !matches!(message.body, raft::Body::BeatReply { .. });
+        let is_work = !matches!(message.body, raft::Body::HeartbeatReply { .. });
         if is_work && self.sleeping > 0 {
             self.wake_by(from, number);
         }
@@ -423,7 +423,7 @@ impl Protocol for Groups {
             return;
         };
         if message.is_beat {
-            self.handle_beat(node, message.start);
+            self.handle_heartbeat(node, message.start);
         }
         for letter in message.letters {
             self.handle_letter(node, message.start, letter);

@@ -13,18 +13,32 @@
 mod entry;
 pub mod groups;
 mod membership;
+#[cfg(feature = "driver")]
+pub mod node;
 pub mod paxos;
 mod proposals;
-mod quorum;
+pub mod quorum;
 pub mod raft;
 mod sync;
-mod update_queue;
+pub mod update_queue;
 
 pub use entry::{Entry, Index, LogId, Payload, Term};
 pub use membership::{Membership, Rule};
+#[cfg(feature = "driver")]
+#[doc(inline)]
+pub use node::{NodeConfig, RaftNode};
 pub use proposals::{Outcome, Proposals, TooMany};
+#[doc(no_inline)]
 pub use quorate_core::{
-    self, Bytes, Certainty, FetchId, Instant, NodeId, ParseIdError, Protocol, WriteId,
+    self, Bytes, Certainty, Closed, FetchId, Instant, NodeId, ParseIdError, Protocol, Transport,
+    WriteId,
 };
-pub use quorum::{Flexible, Joint, Majority, Quorum, QuorumError, Tally, Zoned};
+#[cfg(feature = "tokio")]
+#[doc(no_inline)]
+pub use quorate_transport::Tokio;
+#[doc(inline)]
+pub use quorum::Majority;
+pub use quorum::{Flexible, Joint, Quorum, QuorumError, Tally, Zoned};
+#[doc(inline)]
+pub use raft::MemoryStore;
 pub use update_queue::{SendError, UpdateQueue, UpdateSender};

@@ -15,19 +15,22 @@
 // beat, rounds, read     heartbeats, and the reads that they confirm
 // snapshot, needed       snapshots, and the records that they make obsolete
 // members, transfer      membership changes and leadership transfers
-// restore                starts and restarts
+// open, restore          starts and restarts
+// memory_store           a storage in memory, whose queries `stored_log` answers
 // recovery, doubt, disk  disks that lost entries, may have lost them, or stopped working
 
-mod beat;
 mod commit;
 mod config;
 mod disk;
 mod doubt;
 mod election;
+mod heartbeat;
 mod log;
 mod members;
+mod memory_store;
 mod message;
 mod needed;
+mod open;
 mod output;
 mod prepare;
 mod progress;
@@ -41,6 +44,7 @@ mod rounds;
 mod sleep;
 mod snapshot;
 mod status;
+mod stored_log;
 mod transfer;
 mod zones;
 
@@ -64,7 +68,9 @@ use transfer::Transfer;
 
 pub use crate::membership::{Change, ChangeError, Members};
 pub use config::{Config, ConfigError};
+pub use memory_store::MemoryStore;
 pub use message::{Appended, Body, Message, ReadRequest, VoteKind};
+pub use open::OpenError;
 pub use output::{Delivery, Event, Output};
 pub use propose::ProposeError;
 pub use read::{ReadError, ReadId, ReadPolicy};
@@ -72,6 +78,7 @@ pub use record::{Answer, HardState, Query, Record, SnapshotMeta};
 pub use restore::{Recovered, RestoreError};
 pub use snapshot::SnapshotError;
 pub use status::{PeerState, PeerStatus, Role, Stats, Status};
+pub use stored_log::StoredLog;
 pub use transfer::{TransferError, TransferId};
 
 /// One node of a Raft cluster.
@@ -100,8 +107,9 @@ pub use transfer::{TransferError, TransferId};
 /// Proposals that arrive before the driver takes the next output share one record, and one append
 /// for each follower.
 ///
-/// `quorate_transport::drive` runs a node on a real network and disk, and `quorate_sim::World` runs
-/// a cluster in virtual time. The [module](crate::raft) explains how the protocol works.
+/// `RaftNode` runs a node with its application on your transport and storage. For more control,
+/// pass it to `quorate_transport::drive`, or to `quorate_sim::World` for virtual time.
+/// The [module](crate::raft) explains how the protocol works.
 ///
 /// | command | result |
 /// |---|---|
@@ -148,14 +156,14 @@ pub use transfer::{TransferError, TransferId};
 /// assert_eq!(raft.status().role, Role::Leader);
 ///
 /// // A proposal is delivered once it is durable.
-/// let index = raft.propose(now, "x=1".into())?;
+/// let id = raft.propose(now, "x=1".into())?;
 /// let Some(Output::Persist { write, .. }) = raft.poll_output() else { unreachable!() };
 /// assert_eq!(raft.poll_output(), None);
 /// raft.handle_persisted(now, write);
 /// let Some(Output::Deliver(Delivery::Committed(entries))) = raft.poll_output() else {
 ///     unreachable!()
 /// };
-/// assert_eq!(entries.last().map(|entry| entry.index), Some(index));
+/// assert_eq!(entries.last().map(|entry| entry.id()), Some(id));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[doc(alias = "replicated log")]
@@ -357,8 +365,10 @@ impl Raft {
         match body {
             Body::VoteRequest { last, kind } => self.handle_vote_request(from, last, kind),
             Body::Vote { is_pre_vote, granted } => self.handle_vote(from, is_pre_vote, granted),
-            Body::Beat { .. } => self.handle_beat(from, &body),
-            Body::BeatReply { round, received } => self.handle_beat_reply(from, round, received),
+            Body::Heartbeat { .. } => self.handle_heartbeat(from, &body),
+            Body::HeartbeatReply { round, received } => {
+                self.handle_heartbeat_reply(from, round, received);
+            }
             Body::Append { round, previous, commit_index, entries } => {
                 self.handle_append(from, round, previous, commit_index, entries);
             }
@@ -404,7 +414,7 @@ impl Raft {
             body,
             Body::VoteRequest { .. }
                 | Body::Prepare
-                | Body::Beat { .. }
+                | Body::Heartbeat { .. }
                 | Body::Append { .. }
                 | Body::Install { .. }
         );

@@ -248,7 +248,7 @@ fn the_encoding_of_messages_and_records_never_changes() {
     let membership = Arc::new(Membership::of([NodeId(1)]));
     let members = Payload::Membership(Arc::clone(&membership));
     let change = vec![Entry { index: Index(4), term: Term(2), payload: members }];
-    let request = ReadRequest { incarnation: 3, counter: 9 };
+    let request = ReadRequest { generation: 3, counter: 9 };
     let piece = Bytes::from_static(b"hi");
     let meta = SnapshotMeta { last: previous, membership, writer: NodeId(5) };
     let matched = Appended::Matched(Index(4));
@@ -262,7 +262,7 @@ fn the_encoding_of_messages_and_records_never_changes() {
         let data = piece.clone();
         Body::Install { meta, offset, data, is_last }
     };
-    let beat = Body::Beat {
+    let beat = Body::Heartbeat {
         round: 7,
         commit_index: Index(3),
         match_index: Index(2),
@@ -275,7 +275,7 @@ fn the_encoding_of_messages_and_records_never_changes() {
         (vote(VoteKind::Forced), "01 0200 . 3 2"),
         (Body::Vote { is_pre_vote: false, granted: true }, "02 0200 ."),
         (beat, "03 0000 . 7 3 2 6 5"),
-        (Body::BeatReply { round: 7, received: Index(3) }, "04 0000 . 7 3"),
+        (Body::HeartbeatReply { round: 7, received: Index(3) }, "04 0000 . 7 3"),
         (append(data), "05 0000 . 7 3 2 3 01000000 2 01 02000000 6869"),
         (append(change), &format!("05 0000 . 7 3 2 3 01000000 2 03 1a000000 {one}")),
         (Body::AppendReply { round: 7, result: matched }, "06 0000 . 7 4"),
@@ -297,7 +297,7 @@ fn the_encoding_of_messages_and_records_never_changes() {
     check(&refill, "0d 0000 2 4");
 
     let state =
-        HardState { term: Term(2), vote: Some(NodeId(3)), incarnation: 4, is_log_lost: true };
+        HardState { term: Term(2), vote: Some(NodeId(3)), generation: 4, is_log_lost: true };
     let records: [(Record, &str); 4] = [
         (Record::HardState(state), "01 0300 2 3 4"),
         (Record::Entries(entries), "02 0000 4 02000000 2 02 00000000 2 02 00000000"),

@@ -173,7 +173,7 @@ impl Scope for Entries {
     }
 
     fn carries(&self, message: &Message) -> bool {
-        !matches!(message.body, Body::Beat { .. } | Body::BeatReply { .. })
+        !matches!(message.body, Body::Heartbeat { .. } | Body::HeartbeatReply { .. })
     }
 
     /// State machine safety: no two nodes deliver different entries at the same index.

@@ -51,7 +51,7 @@ fn check_late_beats(mut raft: Raft) {
 }
 
 fn beat(round: u64, echo: u64) -> Message {
-    let body = Body::Beat {
+    let body = Body::Heartbeat {
         round,
         commit_index: Index::ZERO,
         match_index: Index::ZERO,

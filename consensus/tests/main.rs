@@ -5,6 +5,7 @@ mod conformance;
 mod exhaustive;
 mod kit;
 mod late_beats;
+mod node;
 mod paxos;
 mod properties;
 mod restarts;

@@ -193,7 +193,7 @@ fn message() -> impl Strategy<Value = Message> {
     let kind = prop_oneof![Just(VoteKind::PreVote), Just(VoteKind::Vote), Just(VoteKind::Forced),];
     let request = || {
         let numbers = (number(), number());
-        numbers.prop_map(|(incarnation, counter)| ReadRequest { incarnation, counter })
+        numbers.prop_map(|(generation, counter)| ReadRequest { generation, counter })
     };
     let index = || number().prop_map(Index);
     let beat = (number(), index(), index(), number(), number());
@@ -202,9 +202,9 @@ fn message() -> impl Strategy<Value = Message> {
         (log_id(), kind).prop_map(|(last, kind)| Body::VoteRequest { last, kind }),
         any::<[bool; 2]>().prop_map(|[is_pre_vote, granted]| Body::Vote { is_pre_vote, granted }),
         beat.prop_map(|(round, commit_index, match_index, echo, confirmed)| {
-            Body::Beat { round, commit_index, match_index, echo, confirmed }
+            Body::Heartbeat { round, commit_index, match_index, echo, confirmed }
         }),
-        (number(), index()).prop_map(|(round, received)| Body::BeatReply { round, received }),
+        (number(), index()).prop_map(|(round, received)| Body::HeartbeatReply { round, received }),
         append,
         (number(), index()).prop_map(|(round, index)| Body::AppendReply {
             round,
@@ -238,9 +238,9 @@ fn record() -> impl Strategy<Value = Record> {
     let state = (any::<u64>(), any::<Option<u64>>(), any::<u64>(), any::<bool>());
     let piece = (meta(), number(), bytes(), any::<bool>());
     prop_oneof![
-        state.prop_map(|(term, vote, incarnation, is_log_lost)| {
+        state.prop_map(|(term, vote, generation, is_log_lost)| {
             let vote = vote.map(NodeId);
-            Record::HardState(HardState { term: Term(term), vote, incarnation, is_log_lost })
+            Record::HardState(HardState { term: Term(term), vote, generation, is_log_lost })
         }),
         entries(7)
             .prop_filter("a record is never empty", |entries| !entries.is_empty())

@@ -139,7 +139,7 @@ fn lose_the_majority(seed: u64, min_zones: usize) -> Result<usize, AnyError> {
     cluster.wait(Duration::from_secs(1));
 
     assert_eq!(*cluster.nodes[&other].membership(), Membership::of([newest, other]));
-    assert_eq!(cluster.nodes[&other].status().last_delivered, written);
+    assert_eq!(cluster.nodes[&other].status().last_delivered, written.index);
     assert_eq!(cluster.delivered[&other], cluster.delivered[&newest]);
     Ok(acknowledged.iter().filter(|entry| !cluster.delivered[&other].contains(entry)).count())
 }
@@ -147,7 +147,7 @@ fn lose_the_majority(seed: u64, min_zones: usize) -> Result<usize, AnyError> {
 /// The function of the manual.
 fn sole_voter(id: NodeId, last_index: Index, latest: Term) -> [Record; 2] {
     let term = Term(latest.0 + 1_000_000);
-    let state = HardState { term, vote: Some(id), incarnation: term.0, is_log_lost: false };
+    let state = HardState { term, vote: Some(id), generation: term.0, is_log_lost: false };
     let payload = Payload::Membership(Membership::of([id]).into());
     let entry = Entry { index: last_index.next(), term, payload };
     [Record::HardState(state), Record::Entries(vec![entry])]

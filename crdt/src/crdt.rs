@@ -20,8 +20,11 @@ use crate::store::{Dotted, Entry, Store};
 /// because a clone would write under the same id: use [`fork`](crate::Merge::fork).
 ///
 /// Every id that has written stays in the value forever, at about 12 bytes, so that an old backup
-/// cannot resurrect removed elements. Keep one copy for the life of a process and merge stored
-/// values into it, rather than writing to a new copy in each request.
+/// cannot resurrect removed elements. A dropped copy leaves its drawn id to a later copy in the
+/// same process that has all of its changes. A value that is loaded, changed and stored in each
+/// request therefore grows with the processes and their concurrent requests, and not with all
+/// requests. A process remembers at least the last 250,000 ids. Clones of a virtual machine would
+/// share them, so take its snapshot before the first write, or pass new ids.
 ///
 /// Only the values of this crate implement this trait. A struct of several values implements
 /// [`Merge`](crate::Merge).
@@ -45,7 +48,7 @@ use crate::store::{Dotted, Entry, Store};
 /// # Invariants
 ///
 /// - Merging is associative, commutative and idempotent for any input.
-/// - A forked or deserialized copy never inherits an id, and a [`Merged`](crate::Merged) copy never
+/// - No two copies have the same drawn id at a time, and a [`Merged`](crate::Merged) copy never
 ///   draws one.
 /// - If the `Ord` of an element ignores some fields, all copies still agree on those fields. A
 ///   later add replaces them.
@@ -56,7 +59,7 @@ use crate::store::{Dotted, Entry, Store};
 /// binary formats. TOML cannot hold them, because it has no `null`.
 ///
 /// The compact formats of [`save`](Self::save) and [`Delta`] need no feature, but their elements
-/// must implement [`Wire`], as `u64`, `bool`, `String`, bytes and pairs do. Their decoders accept
+/// must implement [`Wire`], as numbers, strings, tuples and collections do. Their decoders accept
 /// only what the encoders write, and use memory in proportion to the input.
 ///
 /// # Examples

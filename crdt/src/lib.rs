@@ -9,7 +9,7 @@ mod bounded_counter;
 mod causal_log;
 mod count;
 mod crdt;
-mod delta;
+pub mod delta;
 mod dots;
 mod encoding;
 mod file;
@@ -28,7 +28,7 @@ mod or_map;
 mod or_set;
 mod pn_counter;
 mod replica;
-mod replicator;
+pub mod replicator;
 mod rw_set;
 #[cfg(feature = "serde")]
 mod serde_forms;
@@ -38,7 +38,7 @@ mod store;
 pub use bounded_counter::{BoundedCounter, NotEnough};
 pub use causal_log::CausalLog;
 pub use crdt::Crdt;
-pub use delta::{Delta, Digest};
+pub use delta::Delta;
 pub use g_counter::GCounter;
 pub use lww_map::LwwMap;
 pub use lww_register::LwwRegister;
@@ -49,9 +49,13 @@ pub use or_map::OrMap;
 pub use or_set::OrSet;
 pub use pn_counter::PnCounter;
 pub use replica::ReplicaId;
-pub use replicator::{Config, Event, Message, Record, Replicator, Stats, WriteError};
+#[doc(inline)]
+pub use replicator::Replicator;
+pub use replicator::{Config, Event, Message, Record, WriteError};
 pub use rw_set::RwSet;
 pub use stamped::Behind;
 
+#[doc(no_inline)]
 pub use quorate_clocks::{self, Timestamp};
+#[doc(no_inline)]
 pub use quorate_core::{self, Bytes, BytesMut, Certainty, DecodeError, ParseIdError};

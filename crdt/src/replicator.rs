@@ -1,13 +1,13 @@
 //! Keeps the copies of a value equal, over any transport and storage. The documentation of
 //! [`Replicator`] explains the protocol.
-//!
-//! | task | file |
-//! |---|---|
-//! | the calls of the driver | `protocol.rs` |
-//! | writes, and the log | `write.rs`, `log.rs`, `record.rs`, `identity.rs` |
-//! | the changes that each peer has | `reports.rs`, `view.rs`, `peer.rs`, `spread.rs` |
-//! | transfers | `send.rs`, `receive.rs`, `recent.rs`, `message.rs`, `codec.rs` |
-//! | divergence and garbage | `compare.rs`, `collect.rs`, `round.rs` |
+
+// | task | file |
+// |---|---|
+// | the calls of the driver | `protocol.rs` |
+// | writes, and the log | `write.rs`, `log.rs`, `record.rs`, `identity.rs` |
+// | the changes that each peer has | `reports.rs`, `view.rs`, `peer.rs`, `spread.rs` |
+// | transfers | `send.rs`, `receive.rs`, `recent.rs`, `message.rs`, `codec.rs` |
+// | divergence and garbage | `compare.rs`, `collect.rs`, `round.rs` |
 
 mod codec;
 mod collect;

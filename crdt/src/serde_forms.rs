@@ -12,12 +12,12 @@ use quorate_core::NodeId;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::delta::checked_context;
+use crate::delta::{Digest, checked_context};
 use crate::dots::{Context, Dot};
 use crate::kind::name_of_kind;
 use crate::stamped::Stamped;
 use crate::store::{DeltaEntries, Entry, Store};
-use crate::{Config, Crdt, Delta, Digest, ReplicaId};
+use crate::{Config, Crdt, Delta, ReplicaId};
 
 /// Writes a whole value, as a delta without a base.
 pub(crate) fn serialize_value<T, S>(value: &T, serializer: S) -> Result<S::Ok, S::Error>

@@ -16,6 +16,7 @@ mod merge;
 #[cfg(feature = "named")]
 mod view;
 mod write;
+mod writer;
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
@@ -27,6 +28,7 @@ pub(crate) use self::write::Update;
 
 use self::dot_index::DotIndex;
 use self::journal::Step;
+use self::writer::Writer;
 use crate::dots::{self, COUNTER_MAX, Context, Dot};
 use crate::{ReplicaId, Timestamp};
 
@@ -41,13 +43,11 @@ use crate::{ReplicaId, Timestamp};
 /// - Every copy that has seen a dot has also seen all that its writer had seen before.
 #[expect(unnameable_types, reason = "no part of the API")]
 pub struct Store<K, P> {
-    id: ReplicaId,
-    /// Whether `id` is a placeholder, which the first write replaces by a random id.
+    writer: Writer,
+    /// Whether the id is a placeholder, which the first write replaces.
     needs_id: bool,
     /// Other ids under which the same node has written.
     former_ids: BTreeSet<ReplicaId>,
-    /// The last counter used by `id`.
-    counter: u64,
     /// The entries of each key, sorted by dot. Concurrent writes leave several.
     entries: BTreeMap<K, Entries<P>>,
     /// A search hint: the index of this replica's entry within the last updated key. May be stale.
@@ -72,10 +72,9 @@ pub struct Store<K, P> {
 impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     pub(crate) fn new(id: ReplicaId) -> Self {
         Self {
-            id,
+            writer: Writer::new(id),
             needs_id: false,
             former_ids: BTreeSet::new(),
-            counter: 0,
             entries: BTreeMap::new(),
             own_hint: 0,
             keys: DotIndex::new(),
@@ -98,15 +97,22 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     #[inline]
     pub(crate) fn ensure_id(&mut self) {
         if self.needs_id {
-            self.replace_id(ReplicaId::random());
+            self.draw_id();
         }
+    }
+
+    #[cold]
+    fn draw_id(&mut self) {
+        let writer = Writer::draw(&self.seen);
+        self.replace_id(writer.id);
+        self.writer = writer;
     }
 
     /// Writes as `id` from now on. The previous id is remembered even if it wrote nothing, because
     /// peers may have transferred rights of a `BoundedCounter` to it.
     pub(crate) fn set_id(&mut self, id: ReplicaId) {
         if !self.needs_id {
-            self.former_ids.insert(self.id);
+            self.former_ids.insert(self.writer.id);
         }
         self.replace_id(id);
     }
@@ -114,9 +120,9 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Writes as `id` from now on, and forgets the current id.
     pub(crate) fn replace_id(&mut self, id: ReplicaId) {
         self.former_ids.remove(&id);
-        self.id = id;
+        self.writer = Writer::new(id);
         self.needs_id = false;
-        self.counter = self.last_counter(id);
+        self.writer.counter = self.last_counter(id);
     }
 
     /// Sets all ids under which this node has written. It writes as the last one from now on.
@@ -130,8 +136,8 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Skips `gap` counters, which may have been used by writes that a restored log lacks. Does
     /// nothing if that would use up half of all counters.
     pub(crate) const fn skip_counters(&mut self, gap: u64) {
-        if self.counter.saturating_add(gap) < COUNTER_MAX / 2 {
-            self.counter += gap;
+        if self.writer.counter.saturating_add(gap) < COUNTER_MAX / 2 {
+            self.writer.counter += gap;
         }
     }
 
@@ -210,21 +216,21 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Returns the dot of the next change.
     pub(crate) const fn next_dot(&self) -> Dot {
         debug_assert!(!self.needs_id, "a write begins with `ensure_id`");
-        Dot { by: self.id, counter: self.counter + 1 }
+        Dot { by: self.writer.id, counter: self.writer.counter + 1 }
     }
 
     pub(crate) const fn id(&self) -> ReplicaId {
-        self.id
+        self.writer.id
     }
 
     /// Returns all ids under which this node has written. The last one is the current one.
     pub(crate) fn ids(&self) -> Vec<ReplicaId> {
-        self.former_ids.iter().copied().chain([self.id]).collect()
+        self.former_ids.iter().copied().chain([self.writer.id]).collect()
     }
 
     /// Returns whether this node writes as `id`, or has done so.
     pub(crate) fn is_own(&self, id: ReplicaId) -> bool {
-        (self.id == id && !self.needs_id) || self.former_ids.contains(&id)
+        (self.writer.id == id && !self.needs_id) || self.former_ids.contains(&id)
     }
 
     /// Returns the keys with their entries, in order.
@@ -297,8 +303,8 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Adds an unseen dot to `seen`.
     fn see_new(&mut self, dot: Dot) {
         debug_assert!(!self.seen.contains(&dot), "a dot is used only once");
-        if dot.by == self.id {
-            self.counter = self.counter.max(dot.counter);
+        if dot.by == self.writer.id {
+            self.writer.counter = self.writer.counter.max(dot.counter);
         }
         self.seen.insert_hinted(dot, &mut self.seen_hint);
         self.seen_count += 1;
@@ -374,9 +380,9 @@ impl<K: Eq, P: Eq> Eq for Store<K, P> {}
 
 impl<K: fmt::Debug, P: fmt::Debug> fmt::Debug for Store<K, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { id, entries, seen, .. } = self;
+        let Self { writer, entries, seen, .. } = self;
         f.debug_struct("Store")
-            .field("id", id)
+            .field("id", &writer.id)
             .field("entries", entries)
             .field("seen", &format_args!("{seen}"))
             .finish()

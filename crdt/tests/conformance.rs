@@ -3,10 +3,11 @@
 use std::fmt::Write as _;
 
 use bytes::{Bytes, BytesMut};
+use quorate_crdt::delta::Digest;
 use quorate_crdt::quorate_core::Wire;
 use quorate_crdt::{
-    BoundedCounter, CausalLog, Crdt, Delta, Digest, GCounter, LwwMap, LwwRegister, MvRegister,
-    OrMap, OrSet, PnCounter, ReplicaId, RwSet, Timestamp,
+    BoundedCounter, CausalLog, Crdt, Delta, GCounter, LwwMap, LwwRegister, MvRegister, OrMap,
+    OrSet, PnCounter, ReplicaId, RwSet, Timestamp,
 };
 
 fn hex(value: &impl Wire) -> String {

@@ -7,10 +7,9 @@ use std::cell::Cell;
 use std::cmp::Ordering;
 
 use bytes::{Bytes, BytesMut};
+use quorate_crdt::delta::Digest;
 use quorate_crdt::quorate_core::{DecodeError, Wire};
-use quorate_crdt::{
-    CausalLog, Crdt, Delta, Digest, GCounter, OrMap, OrSet, PnCounter, ReplicaId, RwSet,
-};
+use quorate_crdt::{CausalLog, Crdt, Delta, GCounter, OrMap, OrSet, PnCounter, ReplicaId, RwSet};
 
 use crate::cluster::{Cluster, Traffic, encode};
 

@@ -2,7 +2,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use quorate_crdt::{BoundedCounter, Crdt as _, DecodeError, Digest, OrSet, ReplicaId, RwSet};
+use quorate_crdt::delta::Digest;
+use quorate_crdt::{BoundedCounter, Crdt as _, DecodeError, OrSet, ReplicaId, RwSet};
 
 use crate::cluster::{Cluster, encode};
 

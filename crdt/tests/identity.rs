@@ -3,10 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use quorate_crdt::delta::Digest;
 use quorate_crdt::quorate_core::{Instant, NodeId, Output, Protocol as _, WriteId};
-use quorate_crdt::{
-    Config, Crdt as _, Digest, Event, Message, Record, Replicator, RwSet, WriteError,
-};
+use quorate_crdt::{Config, Crdt as _, Event, Message, Record, Replicator, RwSet, WriteError};
 
 type Set = RwSet<u64>;
 

@@ -1,9 +1,10 @@
 //! Replicators at their limits: long reports, garbage, strangers, and rights of former ids.
 
+use quorate_crdt::delta::Digest;
 use quorate_crdt::quorate_core::{Instant, NodeId, Output, Protocol as _, Wall, Wire};
 use quorate_crdt::{
-    BoundedCounter, Config, Crdt, Digest, GCounter, LwwMap, Message, OrSet, ReplicaId, Replicator,
-    RwSet, Timestamp, WriteError,
+    BoundedCounter, Config, Crdt, GCounter, LwwMap, Message, OrSet, ReplicaId, Replicator, RwSet,
+    Timestamp, WriteError,
 };
 
 use crate::cluster::{Cluster, encode};

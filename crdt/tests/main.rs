@@ -6,6 +6,7 @@ mod copies;
 mod divergence;
 mod files;
 mod group;
+mod handlers;
 mod identity;
 mod limits;
 mod models;

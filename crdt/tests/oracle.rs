@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
+use quorate_crdt::delta::Digest;
 use quorate_crdt::quorate_core::{SplitMix64, Wire};
-use quorate_crdt::{Crdt, Delta, Digest, ReplicaId};
+use quorate_crdt::{Crdt, Delta, ReplicaId};
 
 use crate::models;
 

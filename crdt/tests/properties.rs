@@ -2,8 +2,9 @@
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
+use quorate_crdt::delta::Digest;
 use quorate_crdt::quorate_core::Wire;
-use quorate_crdt::{CausalLog, Crdt as _, Delta, Digest, MvRegister, OrSet, PnCounter, ReplicaId};
+use quorate_crdt::{CausalLog, Crdt as _, Delta, MvRegister, OrSet, PnCounter, ReplicaId};
 
 /// Two programs have continued the same file under the same id, which is a mistake.
 #[test]

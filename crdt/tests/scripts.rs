@@ -18,8 +18,9 @@ use std::error::Error;
 
 use bytes::{Bytes, BytesMut};
 use goldenscript::{ArgumentConsumer, Command, Context, Runner};
+use quorate_crdt::delta::Digest;
 use quorate_crdt::quorate_core::Wire;
-use quorate_crdt::{CausalLog, Crdt, Delta, Digest, ReplicaId};
+use quorate_crdt::{CausalLog, Crdt, Delta, ReplicaId};
 use quorate_sim::check_stories;
 
 use crate::group::Group;

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use quorate_crdt::delta::Digest;
 use quorate_crdt::quorate_core::NodeId;
 use quorate_crdt::{
-    BoundedCounter, CausalLog, Config, Crdt, Delta, Digest, GCounter, LwwMap, LwwRegister,
-    MvRegister, OrMap, OrSet, PnCounter, ReplicaId, RwSet,
+    BoundedCounter, CausalLog, Config, Crdt, Delta, GCounter, LwwMap, LwwRegister, MvRegister,
+    OrMap, OrSet, PnCounter, ReplicaId, RwSet,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -13,8 +13,9 @@ mod slow_links;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_crdt::delta::Digest;
 use quorate_crdt::quorate_core::WriteId;
-use quorate_crdt::{Digest, Event, LwwMap, OrMap, RwSet};
+use quorate_crdt::{Event, LwwMap, OrMap, RwSet};
 use quorate_harness::campaign;
 use quorate_sim::{Faults, Law, Node, NodeId, Nodes, OpId, Plan, Reply, Suite, World};
 

@@ -27,7 +27,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut config = Config::new(NodeId(id.parse()?), address.parse()?);
     config.metadata = server.address().to_string().into();
     config.keyring = Some(env::var("KEYRING").map_err(|_| "set KEYRING")?.parse()?);
-    let cluster = Cluster::start(config, seeds)?;
+    let cluster = Cluster::start("cache", config, seeds)?;
     cluster.joined(Duration::from_secs(30)).await.map_err(|error| error.to_string())?;
     println!("joined at {}", cluster.address());
 

@@ -78,7 +78,7 @@ fn break_network(world: &mut World<Cluster>) -> Result<Index, Box<dyn Error>> {
         world.cut(NodeId(one), NodeId(other));
         world.cut(NodeId(other), NodeId(one));
     }
-    Ok(written)
+    Ok(written.index)
 }
 
 fn print_row(elections: &str, first_commit: Option<Duration>, picture: &Path) {

@@ -14,11 +14,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::executor::block_on;
-use quorate_consensus::raft::{Answer, Config, Delivery, ProposeError, Query, Raft, Record};
+use quorate_consensus::raft::{Config, Delivery, MemoryStore, ProposeError, Raft};
 use quorate_consensus::{Membership, Payload};
-use quorate_core::{NodeId, Storage, StorageError, Timer as _, WriteId};
-use quorate_transport::{Application, DriveError, Handle, Host, Network, ThreadTimer, drive};
-use quorate_wal::{Memory, RecordStore};
+use quorate_core::{NodeId, Timer as _};
+use quorate_transport::{Application, DriveError, Driver, Handle, Network, ThreadTimer, drive};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let network = Network::new();
@@ -57,12 +56,12 @@ fn start(id: NodeId, network: &Network, timer: &ThreadTimer) -> Result<Node, Box
     config.election_timeout = Duration::from_millis(500)..Duration::from_secs(1);
     config.heartbeat_interval = Duration::from_millis(50);
     let founders = Membership::of((1..=NODES).map(NodeId));
-    let raft = Raft::new(config, founders, id.0, timer.now())?;
+    let store = MemoryStore::new();
+    let raft = Raft::open(config, founders, &store, id.0, timer.now())?;
 
     let (sender, delivered) = channel();
-    let (host, handle) = Host::new(raft, Forward(sender), 100);
-    let (store, _) = RecordStore::open_on(Memory::new(), quorate_wal::Config::default())?;
-    let driver = drive(host, network.join(id), Store(store), timer.clone());
+    let (driver, handle) = Driver::new(raft, Forward(sender), 100);
+    let driver = drive(driver, network.join(id), store, timer.clone());
     let thread = thread::Builder::new().name(id.to_string()).spawn(|| block_on(driver))?;
     Ok(Node { handle, delivered, thread })
 }
@@ -96,35 +95,6 @@ impl Application<Raft> for Forward {
                 _ = self.0.send(data);
             }
         }
-    }
-}
-
-/// The storage of a node. It cannot read entries back: a core fetches only entries that are no
-/// longer in its cache (`Config::cached_bytes`), and this example fits into the cache.
-struct Store(RecordStore<Record, Memory>);
-
-impl Storage<Record> for Store {
-    type Query = Query;
-    type Answer = Answer;
-
-    fn replay(&self) -> impl Iterator<Item = Result<Record, StorageError>> {
-        self.0.replay()
-    }
-
-    fn append(&self, write: WriteId, record: Record) -> Result<(), StorageError> {
-        self.0.append(write, record)
-    }
-
-    async fn sync(&self) -> Result<WriteId, StorageError> {
-        self.0.sync().await
-    }
-
-    async fn fetch(&self, _query: Query) -> Result<Answer, StorageError> {
-        Ok(Answer::Unavailable)
-    }
-
-    async fn compact(&self, before: WriteId) -> Result<(), StorageError> {
-        self.0.compact(before).await
     }
 }
 

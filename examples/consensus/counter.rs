@@ -22,11 +22,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_consensus::raft::{Config, Delivery, Raft, Record, Recovered};
-use quorate_consensus::{Index, LogId, Membership, NodeId, Outcome, Payload, Proposals};
+use quorate_consensus::{Index, Membership, NodeId, Outcome, Payload, Proposals};
 use quorate_core::{Instant, Storage as _, Timer as _};
 use quorate_raft_store::RaftStore;
 use quorate_transport::tcp::{self, tcp};
-use quorate_transport::{Application, Host, TokioTimer, drive};
+use quorate_transport::{Application, Driver, TokioTimer, drive};
 use quorate_wal::RecordStore;
 use tokio::net::TcpSocket;
 
@@ -179,8 +179,7 @@ impl Application<Raft> for Counter {
 impl Counter {
     fn add(&mut self, raft: &mut Raft, now: Instant) {
         for _ in 0..ADDITIONS {
-            let Ok(index) = raft.propose(now, Bytes::from_static(b"+1")) else { return };
-            let entry = LogId { term: raft.status().term, index };
+            let Ok(entry) = raft.propose(now, Bytes::from_static(b"+1")) else { return };
             self.proposals.insert(entry, ()).expect("there is no limit");
         }
     }
@@ -227,7 +226,7 @@ async fn run_node(id: u64, ports: &str, folder: &Path, task: &str) -> Result {
 
     let proposals = Proposals::new(usize::MAX);
     let counter = Counter { sum: 0, last_applied: Index::ZERO, acknowledged: 0, proposals };
-    let (host, handle) = Host::new(raft, counter, 1024);
+    let (driver, handle) = Driver::new(raft, counter, 1024);
     let adds = task.contains("add");
     let takes_snapshots = task.contains("snapshot");
     let each_millisecond = async {
@@ -252,7 +251,7 @@ async fn run_node(id: u64, ports: &str, folder: &Path, task: &str) -> Result {
         }
     };
     tokio::select! {
-        driven = drive(host, tcp, storage, TokioTimer::new()) => Ok(driven?),
+        driven = drive(driver, tcp, storage, TokioTimer::new()) => Ok(driven?),
         () = sockets => Ok(()),
         ended = each_millisecond => ended,
     }

@@ -20,7 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     cluster.wait(Duration::from_secs(4));
     let leader = cluster.leader().ok_or("there is no leader")?;
     let follower = NodeId(1 + leader.0 % 3);
-    let written = cluster.with(leader, |raft, now| raft.propose(now, "x=1".into()))?;
+    let written = cluster.with(leader, |raft, now| raft.propose(now, "x=1".into()))?.index;
     // With the next heartbeats, the followers learn the commit index and its age.
     cluster.wait(Duration::from_secs(1));
 

@@ -10,7 +10,7 @@ use quorate_consensus::groups::{self, Groups, ReplicaId};
 use quorate_consensus::raft::{Config, Raft};
 use quorate_consensus::{Index, Membership, NodeId};
 use quorate_raft_store::GroupStore;
-use quorate_transport::{Handle, Host, Network, Timer as _, Tokio, drive};
+use quorate_transport::{Driver, Handle, Network, Timer as _, Tokio, drive};
 
 type Node = Handle<Groups, ()>;
 
@@ -61,8 +61,8 @@ fn start(node: u32, store: GroupStore, network: &Network) -> Result<Node, Box<dy
         groups.insert(now, raft);
     }
     // An `Application` in place of `()` would get the committed entries.
-    let (host, handle) = Host::new(groups, (), 16);
-    tokio::spawn(drive(host, network.join(NodeId(node.into())), store, Tokio));
+    let (driver, handle) = Driver::new(groups, (), 16);
+    tokio::spawn(drive(driver, network.join(NodeId(node.into())), store, Tokio));
     // book: end
     Ok(handle)
 }

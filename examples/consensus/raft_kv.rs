@@ -3,8 +3,7 @@
 //!
 //! Run with `cargo example consensus_raft_kv`.
 //!
-//! To use this example outside the repository, also copy `examples/shared/cluster.rs` and
-//! `examples/shared/held.rs`.
+//! To use this example outside the repository, also copy `examples/shared/cluster.rs`.
 
 use std::collections::BTreeMap;
 use std::error::Error;

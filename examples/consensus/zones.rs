@@ -24,17 +24,17 @@ fn main() -> Result<(), Box<dyn Error>> {
     cluster.settle();
 
     let first = cluster.with(LEADER, |raft, now| raft.propose(now, "x=1".into()))?;
-    assert!(report("both zones work", &mut cluster, first));
+    assert!(report("both zones work", &mut cluster, first.index));
 
     cluster.nodes.remove(&NodeId(3));
     let second = cluster.with(LEADER, |raft, now| raft.propose(now, "x=2".into()))?;
-    assert!(!report("the east is lost", &mut cluster, second));
+    assert!(!report("the east is lost", &mut cluster, second.index));
 
     // The next leader uses its own values, so all nodes get them.
     for id in [LEADER, NodeId(2)] {
         cluster.with(id, |raft, now| raft.set_zones(now, zones.clone(), 1))?;
     }
-    assert!(report("min_zones is 1", &mut cluster, second));
+    assert!(report("min_zones is 1", &mut cluster, second.index));
     Ok(())
 }
 

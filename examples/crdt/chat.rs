@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_core::{NodeId, Timer as _};
 use quorate_crdt::{CausalLog, Config, Crdt as _, ReplicaId, Replicator};
-use quorate_transport::{Application, Handle, Host, Network, TokioTimer, drive};
+use quorate_transport::{Application, Driver, Handle, Network, TokioTimer, drive};
 use quorate_wal::{Memory, RecordStore};
 
 type Chat = Replicator<CausalLog<String>>;
@@ -74,9 +74,9 @@ fn join(network: &Network, id: u64) -> Result<Member, Box<dyn Error>> {
     let config = Config::new(NodeId(id), (1..=3).map(NodeId));
     let replicator = Replicator::new(config, [], id, timer.now());
     let (sender, window) = channel();
-    let (host, handle) = Host::new(replicator, Window(sender), 100);
+    let (driver, handle) = Driver::new(replicator, Window(sender), 100);
     let (log, _) = RecordStore::open_on(Memory::new(), quorate_wal::Config::default())?;
-    tokio::spawn(drive(host, network.join(NodeId(id)), log, timer));
+    tokio::spawn(drive(driver, network.join(NodeId(id)), log, timer));
     Ok(Member { handle, window })
 }
 

@@ -58,7 +58,7 @@ async fn run(store: impl Store + Clone, instances: u32) -> Result<(), Box<dyn Er
 async fn instance(store: impl Store) -> Result<(), Box<dyn Error>> {
     // book: shared-rate-limit
     // 100 calls per second for each key, for all instances together.
-    let mut config = Config::new(Quota::per_second(100));
+    let mut config = Config::new("api", Quota::per_second(100));
     config.batch = 10;
     // book: end
     // Generous, because a new Raft node holds an election first.

@@ -51,7 +51,7 @@ fn start(members: &mut Members, id: NodeId, generation: u64) -> Result {
     config.generation = generation;
     config.probe_interval = Duration::from_millis(100);
     let seeds: Vec<SocketAddr> = members.values().map(Cluster::address).collect();
-    members.insert(id, Cluster::join(config, socket, &seeds, |_| {})?);
+    members.insert(id, Cluster::join("demo", config, socket, &seeds, |_| {})?);
     Ok(())
 }
 

@@ -47,7 +47,7 @@ fn start(
 ) -> Result<Cluster, Box<dyn Error>> {
     let socket = UdpSocket::bind("127.0.0.1:0")?;
     let config = Config::new(NodeId(id), socket.local_addr()?);
-    Ok(Cluster::join(config, socket, seeds, on_change)?)
+    Ok(Cluster::join("demo", config, socket, seeds, on_change)?)
 }
 
 /// Waits for `count` changes, and prints the routes that result.

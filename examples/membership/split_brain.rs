@@ -31,7 +31,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             let mut config = Config::new(NodeId(id), address);
             config.probe_interval = Duration::from_millis(100);
             let (sender, changes) = mpsc::channel();
-            let cluster = Cluster::join(config, socket, &seeds, move |it| _ = sender.send(it))?;
+            let cluster =
+                Cluster::join("demo", config, socket, &seeds, move |it| _ = sender.send(it))?;
             seeds.push(address);
             members.push((NodeId(id), cluster, changes));
         }

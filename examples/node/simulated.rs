@@ -68,8 +68,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     for vote in 0..200 {
         if vote % 10 == 9 {
             // The power of one machine fails. What was not synced is lost.
+            machines[0].disk.crash(random.next_u64());
             let Machine { id, disk, .. } = machines.remove(0);
-            disk.crash(random.next_u64());
             machines.push(start(id, disk, random.next_u64(), &time, &network)?);
         }
         let node = machines[vote % 3].node.clone();

@@ -112,7 +112,7 @@ async fn pay(shop: State<Shop>, Path(id): Path<i64>, payment: String) -> Reply {
         Err(workflow::Error::Mismatch) => {
             return Ok((StatusCode::CONFLICT, "paid already\n".into()));
         }
-        other => other?,
+        other => _ = other?,
     }
 
     let update = sqlx::query("update invoices set payment = $2 where id = $1");

@@ -11,14 +11,14 @@ use std::error::Error;
 
 use quorate_partitioning::mover::{self, Message, Order, Record, Step, Task};
 use quorate_partitioning::quorate_core::{Instant, Output, Protocol as _};
-use quorate_partitioning::{Host, Mover, NodeId, PartitionId, host};
+use quorate_partitioning::{Mover, NodeId, PartitionHost, PartitionId, host};
 
 const PARTITION: PartitionId = PartitionId(0);
 const MOVER: NodeId = NodeId(9);
 const NOW: Instant = Instant::from_nanos(0); // no step of this example takes time
 
 /// The host of the partition on each node, and the writes that the node has.
-type Nodes = BTreeMap<NodeId, (Host, Vec<usize>)>;
+type Nodes = BTreeMap<NodeId, (PartitionHost, Vec<usize>)>;
 
 /// Starts a mover. In production, the store of the records must first reject writes of older terms.
 fn start(term: u64, records: &[Record]) -> Result<Mover, mover::ConfigError> {
@@ -27,7 +27,7 @@ fn start(term: u64, records: &[Record]) -> Result<Mover, mover::ConfigError> {
 
 /// Makes a write at the node that accepts writes, if there is one, and prints an output of `node`.
 fn write_and_print(node: NodeId, output: &str, nodes: &mut Nodes, acknowledged: &mut usize) {
-    let accepts_writes = |host: &Host| host.epoch(NOW, PARTITION).is_ok();
+    let accepts_writes = |host: &PartitionHost| host.epoch(NOW, PARTITION).is_ok();
     let mut writers = nodes.iter_mut().filter(|(_, (host, _))| accepts_writes(host));
     let writer = writers.next().map_or("  ".to_owned(), |(id, (_, writes))| {
         writes.push(*acknowledged);
@@ -39,7 +39,8 @@ fn write_and_print(node: NodeId, output: &str, nodes: &mut Nodes, acknowledged: 
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let node = |id| (NodeId(id), (Host::new(host::Config::new(1), [], id, NOW), Vec::new()));
+    let node =
+        |id| (NodeId(id), (PartitionHost::new(host::Config::new(1), [], id, NOW), Vec::new()));
     let mut nodes: Nodes = [1, 2].map(node).into();
     let mut mover = start(1, &[])?;
     let mut killed = false;

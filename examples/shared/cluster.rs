@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use quorate_consensus::raft::{Config, Delivery, Message, Output, Raft, Record, Recovered, Role};
+use quorate_consensus::raft::{
+    Config, Delivery, Message, Output, Raft, Record, Recovered, Role, StoredLog,
+};
 use quorate_consensus::{Instant, Membership, NodeId, Protocol as _};
-
-use crate::held::Held;
 
 /// The nodes of a cluster, with the messages between them.
 #[derive(Debug, Default)]
@@ -108,7 +108,7 @@ impl Cluster {
                     raft.handle_persisted(self.now, write);
                 }
                 Output::Fetch { fetch, query } => {
-                    let answer = Held::near(records, &query).answer(query);
+                    let answer = StoredLog::answer_from(records, &query);
                     raft.handle_fetched(self.now, fetch, answer);
                 }
                 Output::Deliver(delivery) => self.delivered.push_back((id, delivery)),

@@ -7,4 +7,3 @@ pub struct FrontPage;
 
 pub mod address;
 pub mod cluster;
-mod held;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_core::{NodeId, Storage as _, Timer as _};
 use quorate_crdt::{Config, Crdt as _, OrSet, Record, Replicator};
-use quorate_transport::{Handle, Host, TokioTimer, drive, tcp};
+use quorate_transport::{Driver, Handle, TokioTimer, drive, tcp};
 use quorate_wal::RecordStore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -90,11 +90,11 @@ impl Node {
         let timer = TokioTimer::new();
         let seed = RandomState::new().hash_one(0);
         let cart = Cart::new(Config::new(id, [1, 2].map(NodeId)), records, seed, timer.now());
-        let (host, handle) = Host::new(cart, (), 100);
+        let (driver, handle) = Driver::new(cart, (), 100);
         let mut tasks = JoinSet::new();
         tasks.spawn(sockets);
         let transport = tcp.clone();
-        tasks.spawn(async move { drive(host, transport, log, timer).await.expect("it runs") });
+        tasks.spawn(async move { drive(driver, transport, log, timer).await.expect("it runs") });
         Self { id, handle, tcp, tasks }
     }
 

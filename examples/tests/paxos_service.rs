@@ -10,7 +10,7 @@ use quorate_consensus::paxos::{Config, Failed, Register, State};
 use quorate_consensus::{Majority, NodeId};
 use quorate_core::Timer as _;
 use quorate_transport::tcp::{self, Tcp};
-use quorate_transport::{Callers, Handle, Host, Tokio, TokioTimer, drive};
+use quorate_transport::{Callers, Driver, Handle, Tokio, TokioTimer, drive};
 use quorate_wal::RecordStore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -81,9 +81,9 @@ impl Node {
         let voters = Majority::new(VOTERS).expect("they differ");
         let timer = TokioTimer::new();
         let register = Register::new(config, voters, [], id.0, timer.now()).expect("it is valid");
-        let (host, handle) = Host::new(register, Callers::default(), 100);
+        let (driver, handle) = Driver::new(register, Callers::default(), 100);
         let transport = tcp.clone();
-        drivers.spawn(async move { drive(host, transport, log, timer).await.expect("it runs") });
+        drivers.spawn(async move { drive(driver, transport, log, timer).await.expect("it runs") });
         Self { id, handle, tcp }
     }
 

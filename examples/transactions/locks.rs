@@ -44,5 +44,5 @@ fn lock(table: &mut Table, id: TransactionId, account: &str) -> Result<(), Acqui
 // book: end
 
 const fn transfer(number: u64) -> TransactionId {
-    TransactionId { coordinator: NodeId(1), start: 1, number }
+    TransactionId { coordinator: NodeId(1), generation: 1, number }
 }

@@ -26,8 +26,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     wal.write(batch.set_state("term 7"))?.wait()?;
 
     // book: write-ahead-log
-    // The log is dropped without `close`, as if the process was killed.
-    drop(wal);
+    // Leave the files as a killed process would.
+    wal.abandon();
     let (wal, recovered) = Wal::open(folder.path(), Config::default())?;
     println!("found records {}..{}", recovered.range.start, recovered.range.end);
     let found: Vec<_> = wal.records(..).collect::<Result<_, _>>()?;

@@ -52,9 +52,9 @@ pub use joining::NotJoined;
 /// ```text
 /// content     u64 sender, little-endian | message
 /// plain       16 bytes tag | content
-///             SipHash-2-4 with 128 bits of the content, with `Config::key`
+///             SipHash-2-4 with 128 bits and `Config::key`, of: cluster name | u8 255 | content
 /// encrypted   24 bytes random nonce | 16 bytes tag | encrypted content
-///             XChaCha20-Poly1305, with the associated data "quorate-membership 2"
+///             XChaCha20-Poly1305, with the associated data "quorate-membership 2" | cluster name
 /// refusal     "badkey" | u8 version = 1 | the first 16 bytes of the refused datagram
 /// ```
 ///
@@ -89,14 +89,14 @@ pub use joining::NotJoined;
 /// let socket = UdpSocket::bind("127.0.0.1:0")?;
 /// let mut config = Config::new(NodeId(1), socket.local_addr()?);
 /// config.probe_interval = Duration::from_millis(200);
-/// let first = Cluster::join(config, socket, &[], |_| {})?;
+/// let first = Cluster::join("cache", config, socket, &[], |_| {})?;
 /// first.set("zone", "west".into())?;
 ///
 /// let (sender, keys) = mpsc::channel();
 /// let socket = UdpSocket::bind("127.0.0.1:0")?;
 /// let mut config = Config::new(NodeId(2), socket.local_addr()?);
 /// config.probe_interval = Duration::from_millis(200);
-/// let second = Cluster::join(config, socket, &[first.address()], move |change| {
+/// let second = Cluster::join("cache", config, socket, &[first.address()], move |change| {
 ///     if matches!(change, Change::Key { .. }) {
 ///         _ = sender.send(change.to_string());
 ///     }
@@ -161,6 +161,11 @@ impl Cluster {
     /// Starts a member that listens at `config.address`, and returns at once. Port 0 takes a free
     /// port. [`joined`](Self::joined) waits for the list of members.
     ///
+    /// `cluster` is the name of the cluster. Datagrams of members with another name are ignored and
+    /// counted, so two clusters stay apart even if one reuses an address of the other. Beyond
+    /// loopback, `config` needs a [`keyring`](Config::keyring), a [`key`](Config::key) or
+    /// [`trusts_network`](Config::trusts_network).
+    ///
     /// `seeds` has up to 256 addresses or names of members, with commas or white space between
     /// them: `10.0.0.7:7946,cache.shop.svc:7946`. It may include this member, and may be empty.
     ///
@@ -171,17 +176,18 @@ impl Cluster {
     /// # Errors
     ///
     /// See [`JoinError`]. Names without an address and seeds that do not answer are no error.
-    pub fn start(mut config: Config, seeds: &str) -> Result<Self, JoinError> {
+    pub fn start(cluster: &str, mut config: Config, seeds: &str) -> Result<Self, JoinError> {
         let seeds = Seed::parse_list(seeds)?;
         let address = config.address;
         let socket =
             UdpSocket::bind(address).map_err(|source| JoinError::Bind { address, source })?;
         config.address.set_port(socket.local_addr()?.port());
-        Self::spawn(config, socket, seeds, |_| {})
+        Self::spawn(cluster, config, socket, seeds, |_| {})
     }
 
-    /// Starts a member, and returns at once. The member asks `seeds`, the addresses of any other
-    /// members, until one answers. The own address may be among them. For names, call
+    /// Like [`start`](Self::start), on your `socket`. The member asks `seeds`, the addresses of any
+    /// other members, until one answers.
+    /// The own address may be among them. For names, call
     /// [`set_seeds`](Self::set_seeds) afterwards.
     ///
     /// The thread of the member calls `on_change` with each change in order, and holds no lock
@@ -192,16 +198,24 @@ impl Cluster {
     ///
     /// See [`JoinError`]. Seeds that do not answer are no error: see [`joined`](Self::joined).
     pub fn join(
+        cluster: &str,
         config: Config,
         socket: UdpSocket,
         seeds: &[SocketAddr],
         on_change: impl FnMut(Change) + Send + 'static,
     ) -> Result<Self, JoinError> {
-        Self::spawn(config, socket, seeds.iter().copied().map(Seed::at).collect(), on_change)
+        Self::spawn(
+            cluster,
+            config,
+            socket,
+            seeds.iter().copied().map(Seed::at).collect(),
+            on_change,
+        )
     }
 
     #[expect(clippy::disallowed_methods, reason = "this driver gives the time to the cores")]
     fn spawn(
+        cluster: &str,
         mut config: Config,
         socket: UdpSocket,
         seeds: Vec<Seed>,
@@ -215,6 +229,14 @@ impl Cluster {
             let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             config.generation = u64::try_from(time.as_millis()).unwrap_or_default();
         }
+        if !(1..=255).contains(&cluster.trim().len()) {
+            return Err(ConfigError::ClusterName.into());
+        }
+        // A name from a file or a variable often ends with a line break.
+        cluster.trim().clone_into(&mut config.cluster);
+        config.check()?;
+        config.check_protected(local)?;
+
         let Config { address, probe_interval, .. } = config;
         let mut cores = Cores::new(config, local, quorate_core::system::random)?;
         cores.set_seeds(Instant::default(), seeds)?;
@@ -261,7 +283,7 @@ impl Cluster {
     ///     let start = |id, seeds: &str| {
     ///         let mut config = Config::new(NodeId(id), ([127, 0, 0, 1], 0).into());
     ///         config.keyring = Some(keyring.clone());
-    ///         Cluster::start(config, seeds)
+    ///         Cluster::start("cache", config, seeds)
     ///     };
     ///     let first = start(1, "")?;
     ///     // The seeds are names or addresses of other members, separated by commas.

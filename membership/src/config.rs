@@ -4,7 +4,7 @@
 mod serialized;
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -38,9 +38,11 @@ pub struct Config {
     /// the milliseconds since 1970. Users of `Swim` set it themselves. A node raises a generation
     /// that is too low, but a restart with the same generation and address may go unnoticed.
     pub generation: u64,
+    /// Whether a `Cluster` may run beyond loopback without a secret. Anyone who reaches its port
+    /// can then change the list. Default: `false`.
+    pub trusts_network: bool,
     /// The secret for datagrams without encryption: `Cluster` drops those that were not made with
-    /// it. Unused with a `keyring` that lacks `plain`. Default: 16 zeros, with which anyone who
-    /// reaches the port can change the list.
+    /// it. Unused with a `keyring` that lacks `plain`. Default: 16 zeros, which are no secret.
     pub key: [u8; 16],
     /// The keys with which `Cluster` encrypts and authenticates datagrams. Encryption takes 24 of
     /// the `max_packet_bytes`, which must then be at least 1,138. Default: none, so metadata and
@@ -69,6 +71,8 @@ pub struct Config {
     /// At most 4,096 dead members are remembered. A process that was suspended for more than half
     /// of this time discards its list, and joins again. Default: 24 h.
     pub forget_after: Duration,
+    /// The name with which a `Cluster` was started. Empty on a host, which checks its own.
+    pub(crate) cluster: String,
 }
 
 /// An invalid setting. Nothing was started: correct the setting.
@@ -108,6 +112,12 @@ pub enum ConfigError {
     /// The name is empty or too long, or has a control character.
     #[error("a name must have 1 to 255 bytes, and no line break or other control character")]
     Name,
+    /// The name of the cluster is empty or too long.
+    #[error("the name of the cluster must have 1 to 255 bytes, such as `shop-production`")]
+    ClusterName,
+    /// The member can be reached from other machines, and would accept datagrams from anyone.
+    #[error("anyone who reaches {0} could change the list: set `keyring`, or `trusts_network`")]
+    Unprotected(SocketAddr),
     /// `node` is not [`NodeId::from_name`] of the name.
     #[error("`node` is not the id of `name`: give only the name, as in `Config::named`")]
     NameMismatch,
@@ -134,6 +144,7 @@ impl Config {
             address,
             metadata: Bytes::new(),
             generation: 0,
+            trusts_network: false,
             key: [0; 16],
             keyring: None,
             probe_interval: Duration::from_secs(1),
@@ -143,7 +154,17 @@ impl Config {
             max_members: 16_384,
             max_packet_bytes: DEFAULT_PACKET_BYTES,
             forget_after: Duration::from_secs(24 * 3600),
+            cluster: String::new(),
         }
+    }
+
+    /// Returns the default settings of `node`, for a [`Swim`](crate::Swim) on a transport that
+    /// finds nodes by their ids. Other members see the unroutable address `[100::ID]:1`.
+    #[must_use]
+    pub fn without_address(node: NodeId) -> Self {
+        // The discard prefix of RFC 6666.
+        let ip = Ipv6Addr::from_bits((0x100 << 112) | u128::from(node.0));
+        Self::new(node, SocketAddr::from((ip, 1)))
     }
 
     /// Returns the default settings of the node called `name`, whose id is [`NodeId::from_name`].
@@ -179,6 +200,18 @@ impl Config {
         check_number("max_packet_bytes", self.max_packet_bytes as u64, PACKET_BYTES)?;
         check_time("forget_after", self.forget_after, shortest..=hour * 24 * 3650)?;
         self.check_metadata(&self.metadata).map_err(ConfigError::Metadata)
+    }
+
+    /// Checks that a member whose socket is at `local` has a secret, or needs none.
+    pub(crate) fn check_protected(&self, local: SocketAddr) -> Result<(), ConfigError> {
+        let accepts_anyone = self.key == [0; 16] && self.key_entries().contains(&Entry::Plain);
+        let is_public = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
+        match [self.address, local].into_iter().find(is_public) {
+            Some(public) if accepts_anyone && !self.trusts_network => {
+                Err(ConfigError::Unprotected(public))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the entries of the keyring: at least one.

@@ -48,14 +48,14 @@ pub enum Event {
     /// node is cut off, or nearly all others have failed. If the silence lasts, all other members
     /// are reported as down.
     CutOff,
-    /// A datagram was made with a key that this member lacks, or is no datagram of a `Cluster`.
+    /// A datagram is of another cluster or key, or is no datagram of a `Cluster`.
     /// Reported at most once a second; [`Stats::wrong_tags`] counts all.
     Unreadable {
         /// The source of the datagram, which is not authenticated.
         address: SocketAddr,
     },
     /// A process that was asked for its list runs, but lacks the key with which this member sends.
-    /// Compare the keyrings and `Config::key`. The node keeps asking.
+    /// Compare the cluster names, the keyrings and `Config::key`. The node keeps asking.
     WrongKey {
         /// The address that was asked.
         address: SocketAddr,
@@ -97,7 +97,7 @@ pub struct Stats {
     pub conflicts: u64,
     /// Attempts to join that brought no list, because the seeds were silent or had other keys.
     pub unanswered_joins: u64,
-    /// Datagrams that `Cluster` dropped because they were corrupt, or made with another key.
+    /// Datagrams that `Cluster` dropped because they were corrupt, or of another cluster or key.
     pub wrong_tags: u64,
     /// Datagrams with the right tag that `Cluster` could not decode.
     pub undecodable: u64,

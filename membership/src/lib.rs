@@ -10,9 +10,9 @@
 
 mod change;
 #[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
-mod cluster;
+pub mod cluster;
 mod config;
-mod detector;
+pub mod detector;
 mod event;
 #[cfg(fuzzing)]
 #[doc(hidden)]
@@ -28,9 +28,14 @@ mod swim;
 
 pub use change::{Cause, Change};
 #[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
-pub use cluster::{Changes, Cluster, Events, JoinError, NotJoined, host};
+#[doc(inline)]
+pub use cluster::Cluster;
+#[cfg(not(all(target_family = "wasm", target_os = "unknown")))]
+pub use cluster::host;
 pub use config::{Config, ConfigError, TooLarge};
-pub use detector::{Exponential, FailureDetector, HeartbeatDetector, PhiAccrual, PhiDetector};
+pub use detector::{Exponential, FailureDetector, PhiAccrual};
+#[doc(inline)]
+pub use detector::{HeartbeatDetector, PhiDetector};
 pub use event::{Event, Stats};
 pub use gossip::Gossip;
 pub use keyring::{Keyring, KeyringError};
@@ -38,5 +43,7 @@ pub use member::{Member, State};
 pub use message::Message;
 pub use swim::Swim;
 
+#[doc(no_inline)]
 pub use bytes::Bytes;
+#[doc(no_inline)]
 pub use quorate_core::{self, Instant, NameCollision, NodeId, ParseIdError};

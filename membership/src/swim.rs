@@ -144,8 +144,8 @@ pub(crate) use seeds::is_same;
 /// use quorate_membership::{Config, Instant, NodeId, State, Swim};
 ///
 /// let now = Instant::default();
-/// let mut first = Swim::new(Config::new(NodeId(1), "127.0.0.1:7001".parse()?), 17, now)?;
-/// let mut second = Swim::new(Config::new(NodeId(2), "127.0.0.1:7002".parse()?), 18, now)?;
+/// let mut first = Swim::new(Config::without_address(NodeId(1)), 17, now)?;
+/// let mut second = Swim::new(Config::without_address(NodeId(2)), 18, now)?;
 ///
 /// second.join(now, &[NodeId(1)]);
 /// while let Some(output) = first.poll_output().or_else(|| second.poll_output()) {

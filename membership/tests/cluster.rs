@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::{join_all, select};
 use quorate_core::{NoStorage, Timer as _};
 use quorate_membership::{Change, Cluster, Config, NodeId, Swim};
-use quorate_transport::{Host, Network, ThreadTimer, drive};
+use quorate_transport::{Driver, Network, ThreadTimer, drive};
 use siphasher::sip128::SipHasher24;
 
 use crate::lan;
@@ -30,7 +30,7 @@ impl Process {
         let (sender, changes) = mpsc::channel();
         let on_change = move |change: Change| _ = sender.send(change.to_string());
         Self {
-            cluster: Cluster::join(config, socket, seeds, on_change).expect("it starts"),
+            cluster: Cluster::join("test", config, socket, seeds, on_change).expect("it starts"),
             changes,
         }
     }
@@ -59,7 +59,11 @@ pub(crate) fn eventually(condition: impl Fn() -> bool) {
 
 pub(crate) fn datagram(key: &[u8; 16], sender: u64, message: &[u8]) -> Vec<u8> {
     let content = [&sender.to_le_bytes(), message].concat();
-    [&SipHasher24::new_with_key(key).hash(&content).as_bytes()[..], &content].concat()
+    [
+        &SipHasher24::new_with_key(key).hash(&[b"test\xff", &content[..]].concat()).as_bytes()[..],
+        &content,
+    ]
+    .concat()
 }
 
 #[test]
@@ -72,7 +76,7 @@ fn a_seed_works_in_each_form_that_the_socket_can_reach() {
 
     let (config, socket) = bind(3);
     let local = config.address;
-    let refused = Cluster::join(config, socket, &[parse("[::1]")], |_| {}).unwrap_err();
+    let refused = Cluster::join("test", config, socket, &[parse("[::1]")], |_| {}).unwrap_err();
     let expected = format!("a socket at {local} cannot send to the seed [::1]:{port}");
     assert!(refused.to_string().starts_with(&expected), "{refused}");
 }
@@ -198,7 +202,7 @@ fn invalid_datagrams_are_counted_and_have_no_effect() {
 fn errors_of_the_socket_do_not_end_the_thread() {
     let (config, socket) = bind(1);
     let same_socket = socket.try_clone().unwrap();
-    let first = Cluster::join(config, socket, &[], |_| {}).unwrap();
+    let first = Cluster::join("test", config, socket, &[], |_| {}).unwrap();
     same_socket.connect(bind(9).0.address).unwrap();
     eventually(|| {
         _ = same_socket.send(&[]);
@@ -218,7 +222,8 @@ fn on_change_may_panic_and_may_call_the_cluster() {
         assert_ne!(change.to_string(), "n1 is up", "a panic on purpose");
         weak.upgrade().inspect(|place| place.wait().leave());
     };
-    let first = place.get_or_init(|| Cluster::join(config, socket, &[], on_change).unwrap());
+    let first =
+        place.get_or_init(|| Cluster::join("test", config, socket, &[], on_change).unwrap());
     Process::start(2, &[first.address()]).sees("n1 is down: left");
     assert_eq!(first.stats().panics, 1);
 }
@@ -234,7 +239,7 @@ fn a_departure_is_sent_although_the_cluster_is_dropped_at_once() {
         }
     };
     sender
-        .send(Cluster::join(config, socket, &[seed.cluster.address()], on_change).unwrap())
+        .send(Cluster::join("test", config, socket, &[seed.cluster.address()], on_change).unwrap())
         .unwrap();
     seed.sees("n2 is down: left");
 }
@@ -249,7 +254,7 @@ fn a_burst_of_commands_loses_no_change() {
 #[test]
 fn unusable_seeds_and_sockets_are_refused() {
     let error = |(config, socket), seeds: &[_]| {
-        Cluster::join(config, socket, seeds, |_| {}).unwrap_err().to_string()
+        Cluster::join("test", config, socket, seeds, |_| {}).unwrap_err().to_string()
     };
     let (config, socket) = bind(1);
     assert!(error(bind(1), &[config.address; 257]).contains("seeds is 257"));
@@ -263,8 +268,8 @@ fn drive_runs_swim_without_a_storage() {
     let network = Network::new();
     let timer = ThreadTimer::start().unwrap();
     let start = |node| {
-        let (host, handle) = Host::new(lan::joining(lan::config(node), timer.now()), (), 8);
-        (drive(host, network.join(NodeId(node)), NoStorage, timer.clone()), handle)
+        let (driver, handle) = Driver::new(lan::joining(lan::config(node), timer.now()), (), 8);
+        (drive(driver, network.join(NodeId(node)), NoStorage, timer.clone()), handle)
     };
     let (drivers, handles): (Vec<_>, Vec<_>) = (0..3).map(start).unzip();
     let end = timer.now() + PATIENCE;

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use parking_lot::Mutex;
-use quorate_membership::{Cause, Change, Cluster, Event, Keyring, KeyringError, NodeId, NotJoined};
+use quorate_membership::cluster::NotJoined;
+use quorate_membership::{Cause, Change, Cluster, Event, Keyring, KeyringError, NodeId};
 
 use crate::cluster::{bind, eventually};
 use crate::joins::{Name, config, join};
@@ -24,7 +25,7 @@ fn ring(text: &str) -> Keyring {
 fn start(node: u64, keys: &str, seeds: &str) -> Cluster {
     let mut config = config(node);
     config.keyring = Some(ring(keys));
-    Cluster::start(config, seeds).expect("it starts")
+    Cluster::start("test", config, seeds).expect("it starts")
 }
 
 /// All datagrams to the members that it has started.
@@ -54,7 +55,7 @@ impl Capture {
         config.address = outer.address;
         config.keyring = keyring;
         config.metadata = SECRET.into();
-        let member = Cluster::join(config, socket, &[], |_| {}).expect("it starts");
+        let member = Cluster::join("test", config, socket, &[], |_| {}).expect("it starts");
         name.seed(&member);
         member
     }
@@ -192,7 +193,7 @@ fn a_restart_with_equal_settings_repeats_no_nonce() {
         let mut config = config(2);
         config.generation = 5;
         config.keyring = Some(ring("A"));
-        let member = Cluster::start(config, &seed.address.to_string()).unwrap();
+        let member = Cluster::start("test", config, &seed.address.to_string()).unwrap();
         let mut datagrams = (0..100).map(|_| receive(&socket));
         let (request, _) = datagrams.find(|(_, from)| *from == member.address()).unwrap();
         assert!(nonces.insert(request[..24].to_vec()));
@@ -208,7 +209,7 @@ fn a_stored_datagram_is_read_but_not_with_any_byte_changed_or_missing() {
     let mut config = config(1);
     config.generation = 5;
     config.keyring = Some(Keyring::new(&[[8; 32], [7; 32]]).unwrap());
-    let member = Cluster::start(config, "").unwrap();
+    let member = Cluster::start("test", config, "").unwrap();
     let (_, socket) = bind(2);
     socket.connect(member.address()).unwrap();
     for index in 0..stored.len() {
@@ -242,10 +243,10 @@ fn mistakes_in_rings_are_refused_and_no_text_shows_a_key() {
 
     let mut config = config(1);
     config.max_packet_bytes = 1137;
-    let error = Cluster::start(config.clone(), "").unwrap().set_keyring(keyring.clone());
+    let error = Cluster::start("test", config.clone(), "").unwrap().set_keyring(keyring.clone());
     assert!(error.unwrap_err().to_string().contains("is 1137, but must be from 1138"));
     config.keyring = Some(keyring);
-    assert!(Cluster::start(config, "").is_err());
+    assert!(Cluster::start("test", config, "").is_err());
 }
 
 const SECRET: &str = "role=billing";

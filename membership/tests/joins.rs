@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use parking_lot::Mutex;
-use quorate_membership::{Cluster, Config, Event, JoinError, NotJoined};
+use quorate_membership::cluster::{JoinError, NotJoined};
+use quorate_membership::{Cluster, Config, Event};
 
 use crate::cluster::{bind, datagram, eventually};
 use crate::solo::{SECOND, UPDATES, message, record};
@@ -23,7 +24,7 @@ pub(crate) fn config(node: u64) -> Config {
 }
 
 pub(crate) fn start(node: u64, seeds: &str) -> Cluster {
-    Cluster::start(config(node), seeds).expect("it starts")
+    Cluster::start("test", config(node), seeds).expect("it starts")
 }
 
 #[track_caller]
@@ -59,7 +60,7 @@ fn a_join_by_name_ends_with_the_whole_list() {
         let mut config = config(node);
         config.metadata = vec![7; 512].into();
         config.probe_interval = 20 * SECOND;
-        let member = Cluster::start(config, &seeds).unwrap();
+        let member = Cluster::start("test", config, &seeds).unwrap();
         join(&member);
         assert_eq!(member.members().len(), members.len() + 1);
         members.push(member);
@@ -99,7 +100,8 @@ fn a_dead_seed_that_remains_alone_is_no_join() {
     let mut config = config(2);
     // No answer of the former seed is under way after the join.
     config.probe_interval = 20 * SECOND;
-    let member = Cluster::start(config, &format!("{} {}", seed.address(), dead.address)).unwrap();
+    let member =
+        Cluster::start("test", config, &format!("{} {}", seed.address(), dead.address)).unwrap();
     join(&member);
     drop(seed);
     member.set_seeds(&dead.address.to_string()).unwrap();
@@ -170,7 +172,7 @@ fn mistakes_in_seeds_and_addresses_are_refused() {
     assert!(matches!(member.set_seeds("[::1]:1"), Err(JoinError::Unreachable { .. })));
     assert_eq!(member.joined_blocking(Duration::ZERO), Ok(()));
     let (taken, _socket) = bind(2);
-    assert!(matches!(Cluster::start(taken, ""), Err(JoinError::Bind { .. })));
+    assert!(matches!(Cluster::start("test", taken, ""), Err(JoinError::Bind { .. })));
 }
 
 #[test]

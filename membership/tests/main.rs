@@ -21,4 +21,5 @@ mod slow_sockets;
 mod solo;
 mod split_brain;
 mod story;
+mod strangers;
 mod streams;

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_core::{Output, Protocol as _};
+use quorate_membership::cluster::NotJoined;
 use quorate_membership::{
-    Bytes, Change, Cluster, Config, ConfigError, Event, Instant, Member, Message, NodeId,
-    NotJoined, Swim,
+    Bytes, Change, Cluster, Config, ConfigError, Event, Instant, Member, Message, NodeId, Swim,
 };
 
 use crate::solo::{Solo, encode};
@@ -104,9 +104,10 @@ fn the_first_name_stays_when_a_dead_member_returns() {
 
 #[test]
 fn a_cluster_reports_both_names_of_a_collision() {
-    let holder = Cluster::start(Config::named(SECOND, address(0)), "").expect("it starts");
+    let holder = Cluster::start("test", Config::named(SECOND, address(0)), "").expect("it starts");
     let seed = holder.address().to_string();
-    let newcomer = Cluster::start(Config::named(FIRST, address(0)), &seed).expect("it starts");
+    let newcomer =
+        Cluster::start("test", Config::named(FIRST, address(0)), &seed).expect("it starts");
 
     let patience = Duration::from_secs(60);
     let error = newcomer.joined_blocking(patience).expect_err("the id is taken");

@@ -38,7 +38,10 @@ fn exchange_keys(keys: usize, bytes_per_second: usize) -> usize {
         let (mut config, socket) = bind(at as u64 + 1);
         let address = config.address;
         config.address = fronts[at].local_addr().expect("it is bound");
-        (Cluster::join(config, socket, &seeds, |_| {}).expect("the settings are valid"), address)
+        (
+            Cluster::join("test", config, socket, &seeds, |_| {}).expect("the settings are valid"),
+            address,
+        )
     });
 
     thread::scope(|scope| {

@@ -6,7 +6,8 @@ use futures::StreamExt as _;
 use futures::executor::block_on;
 use futures::future::{Either, select};
 use quorate_core::Timer as _;
-use quorate_membership::{Changes, Cluster, NodeId};
+use quorate_membership::cluster::Changes;
+use quorate_membership::{Cluster, NodeId};
 use quorate_transport::ThreadTimer;
 
 use crate::cluster::{bind, eventually};
@@ -25,7 +26,8 @@ pub(crate) fn finish<T>(future: impl Future<Output = T>) -> T {
 
 fn start(node: u64, seed: Option<&Cluster>) -> Cluster {
     let (config, socket) = bind(node);
-    Cluster::join(config, socket, seed.map(Cluster::address).as_slice(), |_| {}).expect("it starts")
+    Cluster::join("test", config, socket, seed.map(Cluster::address).as_slice(), |_| {})
+        .expect("it starts")
 }
 
 fn rest(changes: Changes) -> Vec<String> {

@@ -2,8 +2,8 @@
 
 use quorate_core::NodeId;
 
-use crate::placement::number;
-use crate::{PartitionId, PreferenceList};
+use crate::PartitionId;
+use crate::placement::{PreferenceList, number};
 
 /// The nodes that hold each partition. The first one leads.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -6,8 +6,9 @@ mod serde_form;
 use std::cmp::Ordering;
 use std::fmt;
 
+use crate::hash::KeyHash as _;
 use crate::ring::check_points;
-use crate::{BuildError, KeyHash as _, Node, NodeId, Placement as _, Ring, RingKey, Xxh3};
+use crate::{BuildError, Node, NodeId, Placement as _, Ring, RingKey, Xxh3};
 
 /// Consistent hashing over nodes that have names, such as `"cache-a:6379"` or a `SocketAddr`.
 ///

@@ -64,18 +64,18 @@ use crate::mover::{Message, Order, Stats, Task};
 /// ```
 /// use quorate_partitioning::host::{Config, Refusal};
 /// use quorate_partitioning::quorate_core::Instant;
-/// use quorate_partitioning::{Host, PartitionId};
+/// use quorate_partitioning::{PartitionHost, PartitionId};
 ///
 /// let now = Instant::default();
 /// let seed = 42; // must be different at each start
-/// let host = Host::new(Config::new(64), [], seed, now);
+/// let host = PartitionHost::new(Config::new(64), [], seed, now);
 ///
 /// // Before every write, check the epoch that the client sent.
 /// let checked = host.check(now, PartitionId(7), 1);
 /// assert_eq!(checked, Err(Refusal::Elsewhere { owner: None }));
 /// ```
 #[derive(Clone, Debug, PartialEq)]
-pub struct Host {
+pub struct PartitionHost {
     config: Config,
     /// The greatest known term.
     term: u64,
@@ -106,7 +106,7 @@ struct Hosted {
     finish: Option<Task>,
 }
 
-/// Settings of a [`Host`].
+/// Settings of a [`PartitionHost`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Config {
     /// The number of partitions. Orders for others are ignored.
@@ -116,7 +116,7 @@ pub struct Config {
     ///
     /// It must be the same as in [`mover::Config`](crate::mover::Config). Without a lease, the
     /// partitions of an unreachable node cannot move until the node is reachable again. With a
-    /// lease, callers of [`Host::copied`] have an additional duty.
+    /// lease, callers of [`PartitionHost::copied`] have an additional duty.
     pub serve_lease: Option<Duration>,
     /// The maximum number of waiting outputs. While it is reached, messages are dropped. Default:
     /// 8,192.
@@ -131,7 +131,7 @@ impl Config {
     }
 }
 
-impl Host {
+impl PartitionHost {
     /// Makes a host that continues from its `records`. Without records, it has no partitions.
     ///
     /// `seed` must be different at each start, so that a late message cannot renew a lease of the
@@ -406,7 +406,7 @@ impl Hosted {
 }
 
 /// Source: see [`Mover`](crate::Mover).
-impl Protocol for Host {
+impl Protocol for PartitionHost {
     type Message = Message;
     type Record = Record;
     type Query = Infallible;

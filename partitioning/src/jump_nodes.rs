@@ -4,8 +4,9 @@ use std::num::NonZeroU32;
 
 use quorate_core::NodeId;
 
-use crate::placement::{candidate_token, first_distinct, index, number, sorted};
-use crate::{BuildError, ChangeError, KeyHash, Memento, Node, Placement, PreferenceList, Xxh3};
+use crate::hash::KeyHash;
+use crate::placement::{PreferenceList, candidate_token, first_distinct, index, number, sorted};
+use crate::{BuildError, ChangeError, Memento, Node, Placement, Xxh3};
 
 /// A placement for nodes of equal weight. Each node has one bucket of a [`Memento`].
 ///

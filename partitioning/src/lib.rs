@@ -6,43 +6,41 @@
 // `tests/scripts/moves/a_move` shows one move step by step.
 
 mod assignment;
-mod bounded;
-mod group;
-mod hash;
+pub mod bounded;
+pub mod group;
+pub mod hash;
 mod hash_ring;
 pub mod host;
-mod hot_keys;
+pub mod hot_keys;
 mod jump;
 mod jump_nodes;
 mod log2;
-mod maglev;
-mod memento;
+pub mod maglev;
+pub mod memento;
 pub mod mover;
 mod named_range_map;
-mod partitioner;
-mod placement;
-mod plan;
-mod range_map;
+pub mod partitioner;
+pub mod placement;
+pub mod plan;
+pub mod range_map;
 mod rendezvous;
-mod ring;
+pub mod ring;
 mod ring_key;
-mod route_cache;
+pub mod route_cache;
 #[cfg(feature = "serde")]
 mod serde_forms;
 mod shares;
-mod split;
+pub mod split;
 
 pub use assignment::Assignment;
-pub use bounded::{Bounded, LoadFactor, Slot};
-pub use group::{
-    Claim, GroupAssignment, Subscriber, Topic, TopicId, TopicPartition, Transfer, assign,
-};
+pub use bounded::{Bounded, LoadFactor};
+pub use group::{Claim, Subscriber, Topic, TopicId, TopicPartition, assign};
 #[cfg(feature = "ketama")]
 pub use hash::Ketama;
-pub use hash::{CassandraMurmur3, KeyHash, Xxh3, Xxh64};
+pub use hash::Xxh3;
 pub use hash_ring::HashRing;
-pub use host::Host;
-pub use hot_keys::{HotKey, HotKeys};
+pub use host::PartitionHost;
+pub use hot_keys::HotKeys;
 pub use jump::jump;
 pub use jump_nodes::JumpNodes;
 pub use maglev::{Maglev, TableSize};
@@ -52,17 +50,19 @@ pub use named_range_map::NamedRangeMap;
 pub use partitioner::{
     JumpPartitioner, KafkaMurmur2, PartitionId, Partitioner, RedisSlots, StickyPartition,
 };
-pub use placement::{BuildError, ChangeError, Node, Placement, PreferenceList, Weight, ZoneId};
-pub use plan::{Goal, Move, MoveLimit, Plan, PlanError, ZoneRule, plan};
-pub use range_map::{
-    Descriptor, KeyRange, MergeError, RangeEpoch, RangeId, RangeMap, RestoreError, SplitError,
-    UnknownRange,
-};
+pub use placement::{BuildError, ChangeError, Node, Placement};
+pub use plan::{Goal, MoveLimit, Plan, PlanError, ZoneRule, plan};
+#[doc(inline)]
+pub use range_map::RangeMap;
+pub use range_map::{RangeId, SplitError};
 pub use rendezvous::Rendezvous;
-pub use ring::{RangeMove, Ring, RingBuilder, TokenRange};
+#[doc(inline)]
+pub use ring::Ring;
 pub use ring_key::RingKey;
-pub use route_cache::{Advice, Inserted, Lookup, Route, RouteCache, RouteConfig, RouteRefusal};
+pub use route_cache::{Advice, Lookup, RouteCache, RouteConfig, RouteRefusal};
 pub use split::{Split, SplitConfig, SplitDecider};
 
+#[doc(no_inline)]
 pub use bytes::Bytes;
+#[doc(no_inline)]
 pub use quorate_core::{self, Certainty, DecodeError, NameCollision, NodeId, ParseIdError};

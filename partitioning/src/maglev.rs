@@ -3,9 +3,9 @@
 use quorate_core::NodeId;
 use twox_hash::XxHash64;
 
-use crate::hash::part;
-use crate::placement::{candidate_token, first_distinct, index, number, sorted};
-use crate::{BuildError, KeyHash, Node, Placement, PreferenceList, Xxh3};
+use crate::hash::{KeyHash, part};
+use crate::placement::{PreferenceList, candidate_token, first_distinct, index, number, sorted};
+use crate::{BuildError, Node, Placement, Xxh3};
 
 /// The fastest placement, for proxies and caches.
 ///

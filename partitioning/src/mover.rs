@@ -1,13 +1,13 @@
 //! Moves a partition from one node to another, so that at most one of them accepts writes at any
 //! time.
 //!
-//! A [`Mover`] coordinates the move by sending *orders* to the [`Host`](crate::Host) on each node.
+//! A [`Mover`] coordinates the move by sending *orders* to the `PartitionHost` on each node.
 //! The target first copies the data while the source keeps serving. The source is then *fenced*: it
 //! stops accepting writes, so that the target can copy the rest and take over. The application
 //! copies the data itself, and reports its progress by calling `copied`, `drained` and `reached`.
 //!
 //! ```text
-//! Step        Mover                          source Host     target Host
+//! Step        Mover                          source host     target host
 //! Copying     Order::Copy ---------------------------------> copies, copied(lag)
 //!             <--------------------------------------------- Report: lag
 //! Fencing     Order::Fence ----------------> drained(position)
@@ -54,7 +54,8 @@ use self::progress::Progress;
 pub use self::record::{Ended, Leftover, Outcome, Place, Record, Step};
 use crate::PartitionId;
 
-/// Moves partitions between [`Host`](crate::Host)s. A cluster has one mover at a time.
+/// Moves partitions between [`PartitionHost`](crate::PartitionHost)s. A cluster has one mover at a
+/// time.
 ///
 /// # Terms
 ///
@@ -90,7 +91,7 @@ use crate::PartitionId;
 ///
 /// ```
 /// use quorate_partitioning::quorate_core::{Instant, Output, Protocol as _};
-/// use quorate_partitioning::{Host, Mover, NodeId, PartitionId, host, mover};
+/// use quorate_partitioning::{PartitionHost, Mover, NodeId, PartitionId, host, mover};
 ///
 /// const MOVER: NodeId = NodeId(9);
 /// const HOST: NodeId = NodeId(1);
@@ -99,7 +100,7 @@ use crate::PartitionId;
 ///
 /// // Term 1, and no records of an earlier mover.
 /// let mut mover = Mover::new(mover::Config::new(64), 1, [HOST], [], now)?;
-/// let mut host = Host::new(host::Config::new(64), [], 42, now);
+/// let mut host = PartitionHost::new(host::Config::new(64), [], 42, now);
 /// let epoch = mover.place(now, partition, HOST)?;
 /// assert!(host.check(now, partition, epoch).is_err()); // the order has not arrived yet
 ///
@@ -174,7 +175,8 @@ pub enum Event {
     Deposed(u64),
 }
 
-/// The numbers of messages that a [`Mover`] or a [`Host`](crate::Host) ignored, by reason.
+/// The numbers of messages that a [`Mover`] or a [`PartitionHost`](crate::PartitionHost) ignored,
+/// by reason.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 #[cfg_attr(feature = "serde", serde(default))]

@@ -8,7 +8,9 @@ use std::fmt::Display;
 
 use quorate_core::{NameCollision, NodeId};
 
-use crate::{Descriptor, PreferenceList, RangeId, RangeMap};
+use crate::placement::PreferenceList;
+use crate::range_map::Descriptor;
+use crate::{RangeId, RangeMap};
 
 /// A division of all keys into sorted ranges, on nodes that have names.
 ///

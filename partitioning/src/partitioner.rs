@@ -8,8 +8,8 @@ use std::num::NonZeroU32;
 
 use quorate_core::SplitMix64;
 
-use crate::hash::part;
-use crate::{KeyHash, jump};
+use crate::hash::{KeyHash, part};
+use crate::jump;
 
 /// Identifies a partition. Partitions are numbered from 0.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]

@@ -1,6 +1,5 @@
-//! The `Placement` trait, which maps keys to nodes, and the types and functions that its
-//! implementations share. Each algorithm has its own module: `ring`, `maglev`, `jump_nodes` and
-//! `rendezvous`. A *token* is the 64-bit hash of a key.
+//! The [`Placement`] trait, which maps keys to nodes, and the types that its implementations share.
+//! A *token* is the 64-bit hash of a key.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -14,9 +14,9 @@ use thiserror::Error;
 
 use self::balance::Board;
 pub use self::batches::MoveLimit;
-use crate::placement::{index, number, sorted};
+use crate::placement::{PreferenceList, index, number, sorted};
 use crate::shares::Zones;
-use crate::{Assignment, BuildError, Node, PartitionId, PreferenceList};
+use crate::{Assignment, BuildError, Node, PartitionId};
 
 /// The conditions that a plan must meet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

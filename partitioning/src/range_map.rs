@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_core::{DecodeError, Wire, varint};
 use thiserror::Error;
 
-use crate::PreferenceList;
+use crate::placement::PreferenceList;
 
 /// The keys from `start` up to, but without, `end`.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]

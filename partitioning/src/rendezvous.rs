@@ -5,9 +5,10 @@ use std::cmp::Ordering;
 use quorate_core::NodeId;
 use smallvec::SmallVec;
 
+use crate::hash::KeyHash;
 use crate::log2::minus_log2;
-use crate::placement::{candidate_token, sorted};
-use crate::{BuildError, KeyHash, Node, Placement, PreferenceList, Xxh3};
+use crate::placement::{PreferenceList, candidate_token, sorted};
+use crate::{BuildError, Node, Placement, Xxh3};
 
 /// A placement that has no state except the list of nodes, and in which weights are exact.
 ///

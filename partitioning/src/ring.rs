@@ -1,8 +1,8 @@
 //! Consistent hashing with virtual nodes.
-//!
-//! This file has the ring and its lookups. `build` creates and changes rings, `allocated` chooses
-//! points that balance the load, `walk` selects replicas, `diff` compares two rings, and `wire` has
-//! the binary format.
+
+// This file has the ring and its lookups. `build` creates and changes rings, `allocated` chooses
+// points that balance the load, `walk` selects replicas, `diff` compares two rings, and `wire` has
+// the binary format.
 
 mod allocated;
 mod build;
@@ -14,8 +14,9 @@ use quorate_core::NodeId;
 
 pub use self::build::RingBuilder;
 pub use self::diff::{RangeMove, TokenRange};
-use crate::placement::{find, index, sorted};
-use crate::{BuildError, ChangeError, KeyHash, Node, Placement, PreferenceList, Weight, Xxh3};
+use crate::hash::KeyHash;
+use crate::placement::{PreferenceList, Weight, find, index, sorted};
+use crate::{BuildError, ChangeError, Node, Placement, Xxh3};
 
 /// A placement by consistent hashing with virtual nodes.
 ///

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Instant, NodeId, SplitMix64};
 
-use crate::{Descriptor, RangeId};
+use crate::RangeId;
+use crate::range_map::Descriptor;
 
 /// A cache of ranges, so that clients can send most requests directly to the right node.
 ///

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Instant, SplitMix64};
 
-use crate::KeyRange;
+use crate::range_map::KeyRange;
 
 /// Observes the requests to one range, and decides when and where to split it.
 ///

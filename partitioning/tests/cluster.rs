@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_partitioning::host;
 use quorate_partitioning::mover::{self, Message, Order, Task};
 use quorate_partitioning::quorate_core::{Instant, Output, Protocol};
-use quorate_partitioning::{Host, Mover, NodeId};
+use quorate_partitioning::{Mover, NodeId, PartitionHost};
 
 /// A cluster of hosts and movers. The mover of term 1 is at node 101, that of term 2 at node 102,
 /// and so on. Only the last one can write to the store.
@@ -16,7 +16,7 @@ pub(crate) struct Cluster {
     pub(crate) now: Instant,
     config: mover::Config,
     pub(crate) movers: BTreeMap<NodeId, Mover>,
-    pub(crate) hosts: BTreeMap<NodeId, Host>,
+    pub(crate) hosts: BTreeMap<NodeId, PartitionHost>,
     /// The durable records of each host.
     disks: BTreeMap<NodeId, Vec<host::Record>>,
     /// The durable records of the movers.
@@ -65,7 +65,7 @@ impl Cluster {
             ..host::Config::new(self.config.partitions)
         };
         let records = self.disks.entry(id).or_default().clone();
-        self.hosts.insert(id, Host::new(config, records, self.now.as_nanos(), self.now));
+        self.hosts.insert(id, PartitionHost::new(config, records, self.now.as_nanos(), self.now));
         self.run();
     }
 

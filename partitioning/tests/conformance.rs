@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use bytes::{Bytes, BytesMut};
+use quorate_partitioning::hash::{CassandraMurmur3, KeyHash as _, Xxh64};
 use quorate_partitioning::mover::{self, Message, Order, Task};
 use quorate_partitioning::quorate_core::Wire;
 use quorate_partitioning::{
-    CassandraMurmur3, KafkaMurmur2, KeyHash as _, Maglev, Node, NodeId, PartitionId,
-    Partitioner as _, RedisSlots, Ring, TableSize, Xxh3, Xxh64, host, jump,
+    KafkaMurmur2, Maglev, Node, NodeId, PartitionId, Partitioner as _, RedisSlots, Ring, TableSize,
+    Xxh3, host, jump,
 };
 
 #[path = "../src/partitioner/crc16.rs"]
@@ -256,7 +257,9 @@ fn the_binary_format_of_a_ring_is_stable() {
 #[cfg(feature = "serde")]
 #[test]
 fn the_serde_names_are_stable() {
-    use quorate_partitioning::{Assignment, Descriptor, Subscriber, TokenRange, Topic};
+    use quorate_partitioning::range_map::Descriptor;
+    use quorate_partitioning::ring::TokenRange;
+    use quorate_partitioning::{Assignment, Subscriber, Topic};
     use serde::Serialize;
     use serde::de::DeserializeOwned;
 

@@ -4,9 +4,10 @@ use std::cell::Cell;
 use std::hint::black_box;
 
 use allocation_counter::measure;
+use quorate_partitioning::hash::KeyHash;
 use quorate_partitioning::quorate_core::{Instant, Output, Protocol as _};
 use quorate_partitioning::{
-    Host, KeyHash, Maglev, Mover, Node, NodeId, PartitionId, Placement, Rendezvous, Ring,
+    Maglev, Mover, Node, NodeId, PartitionHost, PartitionId, Placement, Rendezvous, Ring,
     TableSize, Xxh3, host, mover,
 };
 
@@ -82,7 +83,7 @@ fn a_check_allocates_nothing() {
     let now = Instant::default();
     let mut mover = Mover::new(mover::Config::new(64), 1, [NodeId(1)], [], now)
         .expect("the settings are valid");
-    let mut host = Host::new(host::Config::new(64), [], 0, now);
+    let mut host = PartitionHost::new(host::Config::new(64), [], 0, now);
     for partition in (0..64).map(PartitionId) {
         mover.place(now, partition, NodeId(1)).expect("it was not placed yet");
     }

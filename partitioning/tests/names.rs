@@ -6,9 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_partitioning::{
-    HashRing, NamedRangeMap, NodeId, PartitionId, RangeId, TopicId, ZoneId,
-};
+use quorate_partitioning::placement::ZoneId;
+use quorate_partitioning::{HashRing, NamedRangeMap, NodeId, PartitionId, RangeId, TopicId};
 
 fn owners<N: Clone>(ring: &HashRing<N>) -> Vec<N> {
     let owner = |number| ring.get(format!("user:{number}")).expect("the ring has nodes").clone();

@@ -6,11 +6,12 @@ use std::num::{NonZeroU32, NonZeroUsize};
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
+use quorate_partitioning::hash::KeyHash;
+use quorate_partitioning::placement::Weight;
 use quorate_partitioning::quorate_core::{SplitMix64, Wire as _};
 use quorate_partitioning::{
-    Bounded, BuildError, ChangeError, HotKeys, JumpNodes, KeyHash, LoadFactor, Maglev, Memento,
-    Node, NodeId, Partitioner as _, Placement, Rendezvous, Ring, StickyPartition, TableSize,
-    Weight, Xxh3, jump,
+    Bounded, BuildError, ChangeError, HotKeys, JumpNodes, LoadFactor, Maglev, Memento, Node,
+    NodeId, Partitioner as _, Placement, Rendezvous, Ring, StickyPartition, TableSize, Xxh3, jump,
 };
 
 pub(crate) mod groups;

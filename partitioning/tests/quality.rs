@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_partitioning::{
-    CassandraMurmur3, Maglev, Node, NodeId, Placement, Rendezvous, Ring, TableSize, Xxh3,
-};
+use quorate_partitioning::hash::CassandraMurmur3;
+use quorate_partitioning::{Maglev, Node, NodeId, Placement, Rendezvous, Ring, TableSize, Xxh3};
 
 /// Returns the load of the fullest node, divided by its share, if each key has `replicas` replicas.
 fn fullest(ring: &Ring, replicas: usize) -> f64 {

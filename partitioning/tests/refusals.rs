@@ -8,10 +8,11 @@ use quorate_partitioning::host::{self, Refusal};
 use quorate_partitioning::mover::{
     self, CancelError, ConfigError, Message, Order, StartError, Task,
 };
+use quorate_partitioning::placement::Weight;
 use quorate_partitioning::quorate_core::{Instant, Output, Protocol};
 use quorate_partitioning::{
-    BuildError, ChangeError, Host, JumpNodes, LoadFactor, Maglev, Memento, MoveLimit, Mover, Node,
-    NodeId, PartitionId, RemoveError, Rendezvous, Ring, TableSize, Weight, Xxh3,
+    BuildError, ChangeError, JumpNodes, LoadFactor, Maglev, Memento, MoveLimit, Mover, Node,
+    NodeId, PartitionHost, PartitionId, RemoveError, Rendezvous, Ring, TableSize, Xxh3,
 };
 
 #[test]
@@ -166,7 +167,7 @@ fn order(term: u64, epoch: u64, order: Order) -> Message {
 #[test]
 fn hosts_count_ignored_messages() {
     let config = host::Config { max_outputs: 2, ..host::Config::new(1) };
-    let mut host = Host::new(config, [], 0, NOW);
+    let mut host = PartitionHost::new(config, [], 0, NOW);
     let controller = NodeId(9);
     let mut handle = |from, message| {
         host.handle_message(NOW, from, message);
@@ -194,7 +195,7 @@ fn hosts_count_ignored_messages() {
 #[test]
 fn a_host_serves_durable_partitions_while_its_disk_hangs() {
     let config = host::Config { max_outputs: 8, ..host::Config::new(2) };
-    let mut host = Host::new(config, [], 0, NOW);
+    let mut host = PartitionHost::new(config, [], 0, NOW);
     let controller = NodeId(9);
     host.handle_message(NOW, controller, order(1, 1, Order::Serve));
     persist(&mut host);
@@ -211,7 +212,7 @@ fn a_host_serves_durable_partitions_while_its_disk_hangs() {
 /// After a failed write, the host waits until the mover repeats the order.
 #[test]
 fn a_failed_write_does_not_count_until_the_order_is_repeated() {
-    let mut host = Host::new(host::Config::new(2), [], 0, NOW);
+    let mut host = PartitionHost::new(host::Config::new(2), [], 0, NOW);
     let controller = NodeId(9);
     host.handle_message(NOW, controller, order(1, 1, Order::Serve));
     while host.poll_output().is_some() {}
@@ -223,7 +224,7 @@ fn a_failed_write_does_not_count_until_the_order_is_repeated() {
     assert_eq!(host.check(NOW, PartitionId(0), 1), Err(Refusal::NotReady));
     assert_eq!(persist(&mut host).len(), 1);
     assert_eq!(host.check(NOW, PartitionId(0), 1), Ok(()));
-    let again = Host::new(host::Config::new(2), host.records(), 1, NOW);
+    let again = PartitionHost::new(host::Config::new(2), host.records(), 1, NOW);
     assert_eq!(again.check(NOW, PartitionId(0), 1), Ok(()));
 }
 
@@ -233,7 +234,7 @@ fn nodes_and_lists_survive_json() {
     let node = Node::new(1).in_zone(2);
     let text = serde_json::to_string(&node).expect("a node can be written as JSON");
     assert_eq!(serde_json::from_str::<Node>(&text).expect("it was written here"), node);
-    let list: quorate_partitioning::PreferenceList =
+    let list: quorate_partitioning::placement::PreferenceList =
         serde_json::from_str("[3, 1, 3]").expect("the value is a list");
     assert_eq!(*list, [NodeId(3), NodeId(1)]);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use quorate_partitioning::mover::{Config, Message, Order, StartError, Step, Task};
 use quorate_partitioning::quorate_core::{Instant, Output, Protocol as _};
-use quorate_partitioning::{Host, NodeId, PartitionId, host};
+use quorate_partitioning::{NodeId, PartitionHost, PartitionId, host};
 
 const PARTITION: PartitionId = PartitionId(0);
 const MOVER: NodeId = NodeId(9);
@@ -43,7 +43,7 @@ fn step(cluster: &mut Cluster) -> Step {
 }
 
 fn writers(cluster: &Cluster) -> Vec<(NodeId, u64)> {
-    let epoch = |host: &Host| host.epoch(cluster.now, PARTITION).ok();
+    let epoch = |host: &PartitionHost| host.epoch(cluster.now, PARTITION).ok();
     cluster.hosts.iter().filter_map(|(id, host)| Some((*id, epoch(host)?))).collect()
 }
 
@@ -53,7 +53,7 @@ fn is_dropped(cluster: &Cluster, id: u64) -> bool {
 }
 
 /// Sends `order` to a host whose writes succeed. Returns its messages and deliveries.
-fn send(host: &mut Host, partition: u32, epoch: u64, order: Order) -> Vec<String> {
+fn send(host: &mut PartitionHost, partition: u32, epoch: u64, order: Order) -> Vec<String> {
     let task = Task { partition: PartitionId(partition), epoch, order };
     host.handle_message(NOW, MOVER, Message::Order { term: 1, task });
     let mut outputs = Vec::new();
@@ -67,7 +67,7 @@ fn send(host: &mut Host, partition: u32, epoch: u64, order: Order) -> Vec<String
 }
 
 /// Sends `order` to a host whose writes fail.
-fn send_to_broken_disk(host: &mut Host, partition: u32, epoch: u64, order: Order) {
+fn send_to_broken_disk(host: &mut PartitionHost, partition: u32, epoch: u64, order: Order) {
     let task = Task { partition: PartitionId(partition), epoch, order };
     host.handle_message(NOW, MOVER, Message::Order { term: 1, task });
     while host.poll_output().is_some() {}
@@ -76,7 +76,7 @@ fn send_to_broken_disk(host: &mut Host, partition: u32, epoch: u64, order: Order
 
 #[test]
 fn a_host_confirms_only_durable_orders() {
-    let mut host = Host::new(host::Config::new(1), [], 0, NOW);
+    let mut host = PartitionHost::new(host::Config::new(1), [], 0, NOW);
     send(&mut host, 0, 1, Order::Serve);
     send_to_broken_disk(&mut host, 0, 1, Order::Fence { to: NodeId(2) });
     // The network repeats the first order. The disk still has its record.
@@ -111,7 +111,7 @@ fn no_host_serves_if_its_last_order_was_not_written() {
 #[test]
 fn a_late_answer_gives_no_lease_after_a_restart() {
     let config = host::Config { serve_lease: Some(second(3)), ..host::Config::new(1) };
-    let mut host = Host::new(config, [], 1, NOW);
+    let mut host = PartitionHost::new(config, [], 1, NOW);
     send(&mut host, 0, 1, Order::Serve);
     let mut asked = Vec::new();
     for _ in 0..2 {
@@ -121,7 +121,7 @@ fn a_late_answer_gives_no_lease_after_a_restart() {
         }
     }
     let later = NOW + second(60);
-    let mut host = Host::new(config, host.records(), 2, later);
+    let mut host = PartitionHost::new(config, host.records(), 2, later);
     host.handle_message(later, MOVER, Message::Greeting { term: 1 });
     for number in asked {
         host.handle_message(later, MOVER, Message::Renewed { term: 1, number });
@@ -131,7 +131,7 @@ fn a_late_answer_gives_no_lease_after_a_restart() {
 
 #[test]
 fn a_finish_order_is_delivered_again_after_a_failed_write() {
-    let mut host = Host::new(host::Config::new(2), [], 0, NOW);
+    let mut host = PartitionHost::new(host::Config::new(2), [], 0, NOW);
     send(&mut host, 0, 2, Order::Copy { source: NodeId(1) });
     let finish = Order::Finish { position: Some(7) };
     let task = Task { partition: PARTITION, epoch: 2, order: finish };
@@ -146,7 +146,7 @@ fn a_finish_order_is_delivered_again_after_a_failed_write() {
 
 #[test]
 fn a_finish_order_with_a_position_replaces_one_without() {
-    let mut host = Host::new(host::Config::new(2), [], 0, NOW);
+    let mut host = PartitionHost::new(host::Config::new(2), [], 0, NOW);
     send(&mut host, 0, 2, Order::Copy { source: NodeId(1) });
     for position in [None, Some(7)] {
         let outputs = send(&mut host, 0, 2, Order::Finish { position });

@@ -6,10 +6,12 @@ use std::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_core::{BytesMut, Wire as _};
+use quorate_partitioning::hash::{CassandraMurmur3, Xxh64};
+use quorate_partitioning::range_map::{Descriptor, RestoreError};
 use quorate_partitioning::{
-    Assignment, CassandraMurmur3, Descriptor, Goal, HashRing, JumpNodes, LoadFactor, Maglev,
-    Memento, NamedRangeMap, Node, NodeId, Placement, RangeId, RangeMap, Rendezvous, RestoreError,
-    Ring, RouteConfig, SplitConfig, TableSize, Xxh3, Xxh64, ZoneRule, host, mover, plan,
+    Assignment, Goal, HashRing, JumpNodes, LoadFactor, Maglev, Memento, NamedRangeMap, Node,
+    NodeId, Placement, RangeId, RangeMap, Rendezvous, Ring, RouteConfig, SplitConfig, TableSize,
+    Xxh3, ZoneRule, host, mover, plan,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;

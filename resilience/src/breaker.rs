@@ -25,10 +25,14 @@ mod config;
 mod error;
 mod permit;
 mod state;
+mod watch;
+#[cfg(feature = "tower")]
+mod watched_permit;
 mod window;
 
 use std::cell::LazyCell;
 use std::ops::Deref;
+use std::pin::pin;
 use std::sync::Arc;
 
 use quorate_core::{Certainty, Instant, Timer};
@@ -42,6 +46,9 @@ pub use self::error::BreakerError;
 use self::permit::Ticket;
 pub use self::permit::{OwnedPermit, Permit};
 use self::state::{Probes, Rules, Stage, Word};
+use self::watch::{Call, SuccessEpoch};
+#[cfg(feature = "tower")]
+pub use self::watched_permit::WatchedPermit;
 pub use self::window::Counts;
 use self::window::{CallResult, Calls};
 use crate::config::END_OF_TIME;
@@ -91,6 +98,8 @@ pub struct CircuitBreaker<O = ()> {
     calls: Calls,
     /// The probes of the half-open state. This mutex also serializes all state changes.
     probes: Mutex<Probes>,
+    /// Tells a dropped call whether another one has succeeded meanwhile.
+    successes: SuccessEpoch,
     /// The number of rejected calls.
     rejected: AtomicU64,
     /// The number of results that were ignored as stale.
@@ -123,6 +132,7 @@ impl<O: Observer> CircuitBreaker<O> {
             open_until: AtomicU64::new(0),
             calls: Calls::new(config.window, config.slow_after.is_some()),
             probes: Mutex::new(Probes::new(config.seed)),
+            successes: SuccessEpoch::new(),
             rejected: AtomicU64::new(0),
             stale: AtomicU64::new(0),
             observer,
@@ -155,8 +165,8 @@ impl<O: Observer> CircuitBreaker<O> {
     /// could not serve the call. An error that the caller caused, such as a request for a missing
     /// object, is not a failure. [`is_failure`] decides this for errors with [`Certainty`].
     ///
-    /// If the future is dropped before the call has ended, the call is not counted. To drop calls
-    /// that take too long, use [`call_until`](Self::call_until), which counts them as failed.
+    /// A panic is a failure. A call whose future is dropped counts only if it has
+    /// [hung](Config::hung_after).
     ///
     /// # Errors
     ///
@@ -187,11 +197,11 @@ impl<O: Observer> CircuitBreaker<O> {
         call: impl Future<Output = Result<V, E>>,
     ) -> Result<V, Error<E>> {
         let now = || timer.now();
-        let permit = Permit::new(self, self.admit(now).map_err(Error::Rejected)?);
+        let mut admitted = Call::new(self, self.admit(now).map_err(Error::Rejected)?, now);
 
-        let result = within(timer, until, call).await;
+        let result = admitted.wait_for(pin!(within(timer, until, call))).await;
         // `None` is a timeout, which always counts as a failure.
-        permit.end(now, result.as_ref().is_none_or(failed));
+        admitted.end(result.as_ref().is_none_or(failed));
         result.ok_or(Error::TimedOut)?.map_err(Error::Inner)
     }
 
@@ -208,9 +218,9 @@ impl<O: Observer> CircuitBreaker<O> {
         failed: impl FnOnce(&Result<V, E>) -> bool,
         call: impl FnOnce() -> Result<V, E>,
     ) -> Result<V, Error<E>> {
-        let permit = Permit::new(self, self.admit(&now).map_err(Error::Rejected)?);
+        let admitted = Call::new(self, self.admit(&now).map_err(Error::Rejected)?, &now);
         let result = call();
-        permit.end(now, failed(&result));
+        admitted.end(failed(&result));
         result.map_err(Error::Inner)
     }
 
@@ -342,9 +352,12 @@ impl<O: Observer> CircuitBreaker<O> {
     /// result.
     #[inline]
     fn finish(&self, ticket: Ticket, now: impl FnOnce() -> Instant, failed: Option<bool>) {
-        // The fast path: in a window full of successes, one more changes nothing.
-        if failed == Some(false) && self.calls.has_only_successes(ticket.generation) {
-            return;
+        if failed == Some(false) {
+            self.successes.note_success();
+            // The fast path: in a window full of successes, one more changes nothing.
+            if self.calls.has_only_successes(ticket.generation) {
+                return;
+            }
         }
         self.record_result(ticket, &LazyCell::new(now), failed);
     }

@@ -1,6 +1,33 @@
 //! The clock of rate limiters and open breakers. They read it in each call, so it sets their speed.
 
-pub(crate) use self::source::Clock;
+use std::time::Duration;
+
+use quorate_core::{Instant, Timer as _};
+
+use self::source::SystemClock;
+use crate::any_timer::AnyTimer;
+
+/// The caller's timer, or by default the fastest reading of the system's clock.
+#[derive(Clone, Debug)]
+pub(crate) struct Clock {
+    pub(crate) timer: AnyTimer,
+    system: SystemClock,
+}
+
+impl Clock {
+    pub(crate) fn new(timer: AnyTimer) -> Self {
+        Self { timer, system: SystemClock::new() }
+    }
+
+    #[inline]
+    pub(crate) fn now(&self) -> Instant {
+        self.timer.now_or(|| self.system.now())
+    }
+
+    pub(crate) async fn sleep(&self, duration: Duration) {
+        self.timer.sleep_until(self.timer.now() + duration).await;
+    }
+}
 
 #[cfg(any(not(feature = "quanta"), target_family = "wasm"))]
 mod source {
@@ -8,15 +35,15 @@ mod source {
 
     /// The monotonic clock of the system.
     #[derive(Clone, Debug)]
-    pub(crate) struct Clock;
+    pub(super) struct SystemClock;
 
-    impl Clock {
-        pub(crate) const fn new() -> Self {
+    impl SystemClock {
+        pub(super) const fn new() -> Self {
             Self
         }
 
         #[inline]
-        pub(crate) fn now(&self) -> Instant {
+        pub(super) fn now(&self) -> Instant {
             crate::system_timer::now()
         }
     }
@@ -34,7 +61,7 @@ mod source {
     /// is never used as the time, because a suspend or a migration can set it back: a limit would
     /// then refuse all calls until the counter has caught up.
     #[derive(Clone, Debug)]
-    pub(crate) struct Clock {
+    pub(super) struct SystemClock {
         counter: quanta::Clock,
         cycles_per_micro: u64,
     }
@@ -45,8 +72,8 @@ mod source {
         time: Instant,
     }
 
-    impl Clock {
-        pub(crate) fn new() -> Self {
+    impl SystemClock {
+        pub(super) fn new() -> Self {
             let counter = quanta::Clock::new();
             let sample_micros = counter.delta_as_nanos(0, SAMPLE_CYCLES) / 1_000;
             let cycles_per_micro = SAMPLE_CYCLES.checked_div(sample_micros).unwrap_or(0);
@@ -54,7 +81,7 @@ mod source {
         }
 
         #[inline]
-        pub(crate) fn now(&self) -> Instant {
+        pub(super) fn now(&self) -> Instant {
             self.time_at(self.counter.raw(), crate::system_timer::now)
         }
 
@@ -86,7 +113,7 @@ mod source {
 
         #[test]
         fn a_reading_is_reused_for_a_microsecond_unless_the_counter_goes_back() {
-            let clock = Clock { cycles_per_micro: 100, ..Clock::new() };
+            let clock = SystemClock { cycles_per_micro: 100, ..SystemClock::new() };
             let read = |cycles, nanos| clock.time_at(cycles, || Instant::from_nanos(nanos));
 
             assert_eq!(read(5_000, 1).as_nanos(), 1);

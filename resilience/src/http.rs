@@ -1,4 +1,5 @@
-//! Layers of tower for HTTP and gRPC. They own their clock, and work on any runtime.
+//! Layers of tower for HTTP and gRPC. They work on any runtime. For virtual time, call `with_timer`
+//! on the [`RetryLayer`], the breaker or the limiter.
 //!
 //! | layer | job | usual side |
 //! |---|---|---|
@@ -9,7 +10,7 @@
 //!
 //! The layers wrap any service from `http::Request` to `http::Response`, such as those of hyper,
 //! tonic and axum. reqwest has types of its own, and uses [`RetryClient`]. Put the retries outside
-//! the breaker, and a timeout for each attempt inside it.
+//! the breaker, and a timeout for each attempt inside the retries.
 //!
 //! No layer changes the error type of its service. A rejection is a response with an empty body,
 //! which has the [`Rejected`](crate::Rejected) among its extensions.
@@ -57,6 +58,8 @@
 mod breaker;
 mod grpc;
 mod kept_body;
+mod proxies;
+mod quota_headers;
 mod rate_limit;
 mod replay_body;
 mod response;
@@ -64,11 +67,13 @@ mod retry;
 mod retry_client;
 mod rules;
 mod shared_limit;
+mod tariff;
 
 pub use tower_layer::Layer;
 pub use tower_service::Service;
 
 pub use self::breaker::{BreakerLayer, BreakerService};
+pub use self::proxies::{ParseProxiesError, Proxies};
 pub use self::rate_limit::{RateLimitLayer, RateLimitService};
 pub use self::replay_body::ReplayBody;
 pub use self::response::{ResponseBody, ResponseFuture};

@@ -14,6 +14,7 @@
 // - No background task is spawned.
 
 pub mod adaptive;
+mod any_timer;
 pub mod balance;
 pub mod breaker;
 pub mod bulkhead;
@@ -41,8 +42,11 @@ pub mod traffic;
 
 pub use adaptive::AdaptiveLimiter;
 pub use balance::{Balancer, Endpoint, Endpoints, Outcome, Pick};
-pub use breaker::{Breaker, BreakerError, CircuitBreaker};
-pub use bulkhead::{Bulkhead, Full, OwnedSlot, Slot};
+#[doc(inline)]
+pub use breaker::Breaker;
+pub use breaker::{BreakerError, CircuitBreaker};
+#[doc(inline)]
+pub use bulkhead::Bulkhead;
 pub use config::ConfigError;
 pub use deadline::Deadline;
 pub use fallback::{Answer, Fallback};
@@ -51,11 +55,16 @@ pub use hedge::{Hedge, Idempotent};
 pub use observe::Observer;
 #[cfg(feature = "tracing")]
 pub use observe::TracingObserver;
+#[doc(inline)]
 pub use rate::shared::SharedLimiter;
-pub use rate::{Gcra, Keyed, KeyedRateLimiter, Quota, RateLimiter, SlidingWindow};
+pub use rate::{Gcra, Quota, SlidingWindow};
+#[doc(inline)]
+pub use rate::{KeyedRateLimiter, RateLimiter};
 pub use rejected::{Error, Reason, Rejected};
+#[doc(inline)]
 pub use retry::Backoff;
 pub use shed::{Codel, Shedder};
 pub use system_timer::SystemTimer;
 
+#[doc(no_inline)]
 pub use quorate_core::{self, Certainty, Instant};

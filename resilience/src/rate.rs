@@ -6,15 +6,17 @@
 //! | limit | admits | costs |
 //! |---|---|---|
 //! | [`Gcra`] | a burst, then an even stream | a compare-exchange |
-//! | [`SlidingWindow`] | at most the limit in any period of time | a mutex |
+//! | [`SlidingWindow`] | at most the limit in any period of time | a compare-exchange |
 //! | [`Keyed`] | the same as [`Gcra`], for each key | one of 64 mutexes |
 //!
 //! The unit of a limit is the cell. A request can take one cell, or for example one for each byte.
 //! These limits are local to a process. The module [`shared`] has one for all instances.
 
+mod client_key;
 mod gcra;
 mod keyed;
 mod keyed_rate_limiter;
+mod queues;
 mod rate_limiter;
 pub mod shared;
 mod sliding;
@@ -23,6 +25,9 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+pub use self::client_key::ClientKey;
+#[cfg(feature = "http")]
+pub(crate) use self::client_key::DEFAULT_IPV6_PREFIX;
 pub use self::gcra::{Gcra, Reservation};
 pub use self::keyed::{Keyed, KeyedError};
 pub use self::keyed_rate_limiter::KeyedRateLimiter;
@@ -45,11 +50,21 @@ use crate::{ConfigError, Reason, Rejected};
 /// # assert_eq!(quota.cells(), 100);
 /// # Ok::<(), quorate_resilience::ConfigError>(())
 /// ```
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct Quota {
     cells: u32,
     per: u64,
     burst: u32,
+}
+
+/// The part of a quota that is left after an admitted call.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Remaining {
+    /// The cells that can be taken now.
+    pub cells: u32,
+    /// The time until the whole burst is available again.
+    pub full_in: Duration,
 }
 
 /// There are not enough cells now. None were taken.
@@ -118,6 +133,22 @@ impl Quota {
     #[must_use]
     pub const fn burst(&self) -> u32 {
         self.burst
+    }
+
+    /// Returns whether the quota reads "so many in a period". A token bucket admits almost twice
+    /// that in the first period, which callers that wait must not do.
+    const fn is_per_period(&self) -> bool {
+        self.burst == self.cells
+    }
+
+    /// Returns a quota that spreads the calls, so that no period has more than `cells`. Its small
+    /// burst makes up for timers that fire late.
+    const fn spread(self) -> Self {
+        if !self.is_per_period() {
+            return self;
+        }
+        let slack = self.cells / 32;
+        Self { cells: self.cells - slack, burst: slack + 1, per: self.per }
     }
 
     /// Makes a quota whose burst is all `cells` of a period. Panics if `cells` is 0.

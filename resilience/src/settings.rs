@@ -19,6 +19,7 @@ serde_settings! {
     check: |config: &Self| CircuitBreaker::new(*config, ()),
     readable {
         slow_after: Option<Duration>,
+        hung_after: Duration,
         half_open_for: Duration,
         open_for: Duration,
         open_for_max: Duration,

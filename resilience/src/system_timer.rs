@@ -10,7 +10,8 @@ use quorate_core::{Instant, Timer, system};
 /// which is also that of `Instant::from(std::time::Instant)`.
 ///
 /// The first sleep starts one thread for the whole process. In WebAssembly, the feature `js` uses
-/// `setTimeout` instead. This timer ignores `tokio::time::pause`.
+/// `setTimeout` instead. This timer ignores `tokio::time::pause`: in such a test, pass `Tokio` of
+/// `quorate-transport` to the method `with_timer` of each guard.
 ///
 /// # Examples
 ///
@@ -68,10 +69,6 @@ pub(crate) fn wall() -> std::time::SystemTime {
 #[expect(clippy::disallowed_methods, reason = "for the types that own their seed")]
 pub(crate) fn random_seed() -> u64 {
     system::random()
-}
-
-pub(crate) async fn sleep(duration: Duration) {
-    SystemTimer.sleep_until(now() + duration).await;
 }
 
 #[expect(clippy::disallowed_methods, reason = "the caller has asked to block")]

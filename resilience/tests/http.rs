@@ -2,5 +2,6 @@
 //! with real clients and servers.
 
 mod guards;
+mod quotas;
 mod retries;
 mod script;

@@ -17,3 +17,4 @@ mod simulation;
 mod tower;
 #[cfg(feature = "tracing")]
 mod tracing;
+mod virtual_time;

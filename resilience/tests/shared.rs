@@ -48,13 +48,50 @@ fn a_jump_of_the_clock_gives_at_most_a_burst_and_locks_no_key_out() {
 #[test]
 fn other_quotas_and_names_have_other_buckets() {
     let lab = Lab::new(MILLI);
-    for (hours, name, key) in [(2, "", "a"), (1, "", "a"), (1, "a:", "b"), (1, "a", ":b")] {
+    for (hours, name, key) in
+        [(2, "logins", "a"), (1, "logins", "a"), (1, "mails", "a"), (1, "a:", "b"), (1, "a", ":b")]
+    {
         let limiter = lab.limiter(1, |config| {
             config.quota = Quota::new(1, hours * HOUR, 1).unwrap();
             config.name = name.into();
         });
         assert_eq!(lab.admitted(&limiter, key, 2), 1, "{hours} {name} {key}");
     }
+}
+
+#[test]
+fn a_limit_needs_a_name() {
+    let error = SharedLimiter::new("", MemoryStore::new(), Quota::per_minute(5)).unwrap_err();
+    assert_eq!(error.to_string(), "the length of name is 0, but must be from 1 to 256");
+}
+
+#[test]
+fn a_call_takes_its_whole_cost_or_nothing() {
+    let lab = Lab::new(MILLI);
+    let limiter = lab.limiter(10, |config| config.batch = 1);
+    let quota = limiter.quota();
+    let left = |cost| lab.time.run(limiter.check_with("ada", quota, cost)).map(|it| it.cells);
+
+    assert_eq!(left(11), Err(CheckError::TooCostly { cells: 11, max: 10 }));
+    assert_eq!(limiter.status().requests, 0);
+    assert_eq!(left(7), Ok(3));
+    let Err(CheckError::Limited { retry_after }) = left(5) else { panic!("only 3 are left") };
+    assert!((2 * HOUR - SECOND..2 * HOUR + SECOND).contains(&retry_after), "{retry_after:?}");
+    assert_eq!([left(2), left(1)], [Ok(1), Ok(0)]);
+
+    lab.time.advance(5 * HOUR);
+    assert_eq!(left(5), Ok(0));
+}
+
+#[test]
+fn a_key_can_have_its_own_quota() {
+    let lab = Lab::new(MILLI);
+    let limiter = lab.limiter(1, |_| {});
+    let is_admitted = |quota| lab.time.run(limiter.check_with("ada", quota, 1)).is_ok();
+    let admitted = |quota| (0..10).filter(|_| is_admitted(quota)).count();
+    assert_eq!(lab.admitted(&limiter, "ada", 10), 1);
+    assert_eq!(admitted(limiter.quota()), 0);
+    assert_eq!(admitted(Quota::per_minute(3)), 3);
 }
 
 #[test]
@@ -84,7 +121,7 @@ fn a_caller_with_an_old_reading_of_the_clock_is_not_refused() {
     }
 
     let reading = Arc::default();
-    let config = Config::new(Quota::per_minute(100));
+    let config = Config::new("api", Quota::per_minute(100));
     let timer = Readings(Arc::clone(&reading));
     let limiter = SharedLimiter::with_timer(MemoryStore::new(), config, timer).unwrap();
     for nanos in [2, 1] {
@@ -238,7 +275,7 @@ fn long_keys_and_impossible_batches_are_errors() {
     assert_eq!(lab.time.run(limiter.check([0; 257])), Err(too_large));
 
     for batch in [0, 11] {
-        let mut config = Config::new(Quota::per_second(10));
+        let mut config = Config::new("api", Quota::per_second(10));
         config.batch = batch;
         let error = SharedLimiter::with_config(MemoryStore::new(), config).unwrap_err();
         assert_eq!(error.field, "batch");
@@ -247,7 +284,7 @@ fn long_keys_and_impossible_batches_are_errors() {
 
 #[test]
 fn threads_get_exactly_the_burst() {
-    let mut config = Config::new(Quota::new(1, 10 * HOUR, 1_000).unwrap());
+    let mut config = Config::new("api", Quota::new(1, 10 * HOUR, 1_000).unwrap());
     config.batch = 3;
     config.batch_lifetime = HOUR;
     let limiter = SharedLimiter::with_config(MemoryStore::new(), config).unwrap();
@@ -263,9 +300,9 @@ fn threads_get_exactly_the_burst() {
 #[cfg(feature = "serde")]
 #[test]
 fn settings_are_read_from_a_file() {
-    let text =
-        r#"{"quota": {"cells": 100}, "timeout": "50ms", "outage": {"local": {"cells": 20}}}"#;
-    let mut expected = Config::new(Quota::per_second(100));
+    let text = r#"{"name": "api", "quota": {"cells": 100}, "timeout": "50ms",
+        "outage": {"local": {"cells": 20}}}"#;
+    let mut expected = Config::new("api", Quota::per_second(100));
     expected.timeout = 50 * MILLI;
     expected.outage = Outage::Local(Quota::per_second(20));
     assert_eq!(serde_json::from_str::<Config>(text).unwrap(), expected);
@@ -319,7 +356,8 @@ impl Lab {
 
     /// Makes an instance whose buckets get one cell per hour.
     fn limiter(&self, burst: u32, adjust: impl FnOnce(&mut Config)) -> SharedLimiter<VirtualTimer> {
-        let mut config = Config::new(Quota::new(1, HOUR, burst).expect("the quota is valid"));
+        let mut config =
+            Config::new("api", Quota::new(1, HOUR, burst).expect("the quota is valid"));
         adjust(&mut config);
         SharedLimiter::with_timer(self.store.clone(), config, self.time.timer())
             .expect("the settings are valid")

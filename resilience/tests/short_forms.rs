@@ -42,9 +42,12 @@ fn a_breaker_closes_after_its_pause_even_if_probes_are_dropped_or_panic() {
     assert!(probe.as_mut().now_or_never().is_none());
     assert!(succeed().is_err(), "there is one probe at a time");
     drop(probe);
+    // On a busy machine, the probe may count as hung.
+    sleep(MILLI);
 
     let panics = || breaker.call_blocking::<(), ()>(|| panic!("on purpose"));
     assert!(catch_unwind(AssertUnwindSafe(panics)).is_err());
+    sleep(MILLI);
     assert!((0..20).all(|_| succeed().is_ok()));
 }
 

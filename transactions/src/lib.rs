@@ -40,10 +40,15 @@ pub mod xa;
 
 pub use barrier::{Barrier, Gate, Operation};
 pub use isolation::{Conflict, Isolation};
+#[doc(no_inline)]
 pub use quorate_clocks::Timestamp;
+#[doc(no_inline)]
 pub use quorate_core::{self, Bytes, Certainty, DecodeError, Instant, NodeId, ParseIdError};
-pub use receiver::{Begin, Receiver};
+pub use receiver::Begin;
+#[doc(inline)]
+pub use receiver::Receiver;
 pub use sessions::{Offer, Sessions};
 pub use three_phase::ThreePhaseCommit;
 pub use transaction::{Decision, TransactionId, Vote};
+#[doc(inline)]
 pub use two_phase::TwoPhaseCommit;

@@ -71,6 +71,7 @@ mod definition;
 mod delivery;
 #[doc(hidden)]
 pub mod detached;
+mod failing;
 #[doc(hidden)]
 pub mod flow;
 mod functions;
@@ -105,6 +106,7 @@ pub use self::config::{CommandError, Config, ConfigError, StartError};
 pub use self::definition::{Definition, DefinitionError};
 use self::definition::{Graph, hash};
 pub use self::delivery::{Delivery, Event, Outcome, Resolution};
+use self::failing::Failing;
 use self::flow::{AT_ONCE, Clock};
 use self::instance::Instance;
 pub use self::progress::{Progress, StepState};
@@ -203,6 +205,7 @@ pub struct Executor {
     change_count: usize,
     /// When to retry each step whose last attempt failed.
     deadlines: Deadlines<StepId>,
+    failing: BTreeMap<StepId, Failing>,
     /// The wall time of the next timer or deadline of each function.
     timers: Deadlines<SagaId>,
     /// The timeout of each running *turn*. A turn runs a workflow function until it has to wait.
@@ -411,6 +414,9 @@ impl Executor {
         } else {
             self.parked.remove(&id);
         }
+        if let Some(index) = change.step() {
+            self.failing.remove(&StepId { id, number, index });
+        }
         self.bytes += change.bytes();
         self.change_count += 1;
 
@@ -481,6 +487,10 @@ impl Executor {
         self.bytes -= saga.history_bytes;
         self.change_count -= saga.history.len();
         self.parked.remove(&id);
+        // Only an abandoned saga ends with active steps.
+        for index in (0..saga.steps.len()).filter(|index| saga.steps[*index].is_active) {
+            self.failing.remove(&StepId { id, number, index });
+        }
         self.timers.remove(&id);
         self.turn_limits.remove(&id);
 

@@ -3,6 +3,7 @@
 #![doc = include_str!("streams/manual.md")]
 
 mod call;
+mod confirmed;
 mod coordinator;
 mod error;
 

@@ -155,9 +155,11 @@ impl ThreePhaseCommit {
         let Config { node: coordinator, seed, .. } = self.config;
         let id = match self.last_id {
             Some(last) => TransactionId { number: last.number + 1, ..last },
-            None => {
-                TransactionId { coordinator, start: first_generation(seed, self.now), number: 1 }
-            }
+            None => TransactionId {
+                coordinator,
+                generation: first_generation(seed, self.now),
+                number: 1,
+            },
         };
         let nodes = Vec::from_iter(work.keys().copied());
         if self.begin(Key::coordinator(id), nodes.clone(), 1) == Handled::Ignored {

@@ -19,8 +19,8 @@ pub struct TransactionId {
     pub coordinator: NodeId,
     /// The generation of the coordinator, which rises by one each time that node starts. The first
     /// value depends on the log: see [`Config::seed`](crate::two_phase::Config::seed).
-    #[doc(alias = "generation")]
-    pub start: u64,
+    #[cfg_attr(feature = "serde", serde(rename = "start"))]
+    pub generation: u64,
     /// The position among the transactions of that generation, from 1.
     pub number: u64,
 }
@@ -58,15 +58,15 @@ impl TransactionId {
     /// Appends the value without a version, as a field of a larger format.
     pub(crate) fn put_bare(&self, out: &mut BytesMut) {
         self.coordinator.encode(out);
-        varint::put(self.start, out);
+        varint::put(self.generation, out);
         varint::put(self.number, out);
     }
 
     pub(crate) fn take_bare(input: &mut Bytes) -> Result<Self, DecodeError> {
         let coordinator = NodeId::decode(input)?;
-        let start = varint::take("start", input)?;
+        let generation = varint::take("start", input)?;
         let number = varint::take("number", input)?;
-        Ok(Self { coordinator, start, number })
+        Ok(Self { coordinator, generation, number })
     }
 }
 
@@ -114,7 +114,9 @@ impl FromStr for TransactionId {
             numbers.splitn(3, '.').map(|it| it.parse().ok()).collect::<Option<Vec<u64>>>()
         });
         match numbers.as_deref() {
-            Some(&[node, start, number]) => Ok(Self { coordinator: NodeId(node), start, number }),
+            Some(&[node, generation, number]) => {
+                Ok(Self { coordinator: NodeId(node), generation, number })
+            }
             _ => Err(DecodeError::Mismatch { field: "transaction id, such as n1.3.17" }),
         }
     }
@@ -122,7 +124,7 @@ impl FromStr for TransactionId {
 
 impl fmt::Display for TransactionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.coordinator, self.start, self.number)
+        write!(f, "{}.{}.{}", self.coordinator, self.generation, self.number)
     }
 }
 

@@ -365,7 +365,7 @@ impl TwoPhaseCommit {
         let Message { id, body } = message;
         let is_from_coordinator = id.coordinator == from;
         let is_coordinator = id.coordinator == self.config.node;
-        let is_probe = id.start == PROBE_GENERATION;
+        let is_probe = id.generation == PROBE_GENERATION;
 
         match body {
             // A probe, which has the form of a yes vote for a reserved generation.
@@ -431,7 +431,7 @@ impl TwoPhaseCommit {
     /// Returns when to retransmit a message about `id`. The backoff grows with `attempts`.
     fn resend_at(&self, id: TransactionId, attempts: u32) -> Instant {
         // Each transaction has its own jitter, so that retransmissions do not come in bursts.
-        let seed = id.coordinator.0.rotate_left(48) ^ id.start.rotate_left(32) ^ id.number;
+        let seed = id.coordinator.0.rotate_left(48) ^ id.generation.rotate_left(32) ^ id.number;
         self.now + pause(self.config.min_pause, self.config.max_pause, seed, attempts)
     }
 }

@@ -15,6 +15,7 @@ mod history;
 #[doc(hidden)]
 pub mod internal;
 mod pending;
+mod receipt;
 mod replay;
 mod saga;
 #[cfg(feature = "directory")]
@@ -40,11 +41,12 @@ pub use self::functions::Functions;
 #[cfg(feature = "directory")]
 pub use self::handle::Handle;
 pub use self::history::{Entry, EntryKind};
+pub use self::receipt::Receipt;
 pub use self::saga::{Saga, SignalWait, days};
 pub use self::step::{Step, StepError};
 pub use self::step_call::StepCall;
 pub use self::value::Value;
 #[cfg(feature = "directory")]
 pub use self::workflows::Workflows;
-pub use crate::saga::Resolution;
 pub use crate::saga::flow::{Cause, State, Status};
+pub use crate::saga::{Record, Resolution};

@@ -69,7 +69,7 @@ impl<P: Core> Cluster<P> {
             decisions: BTreeMap::new(),
         };
         let sites = (0..=participants).map(site).collect();
-        let id = TransactionId { coordinator: NodeId(0), start: 0, number: 0 };
+        let id = TransactionId { coordinator: NodeId(0), generation: 0, number: 0 };
         let mut cluster = Self {
             sites,
             messages: VecDeque::new(),

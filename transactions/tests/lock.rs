@@ -4,7 +4,7 @@ use quorate_transactions::lock::{AcquireError, Answer, Config, Mode, Policy, Tab
 use quorate_transactions::{NodeId, TransactionId};
 
 pub(crate) const fn id(number: u64) -> TransactionId {
-    TransactionId { coordinator: NodeId(1), start: 1, number }
+    TransactionId { coordinator: NodeId(1), generation: 1, number }
 }
 
 #[test]

@@ -66,8 +66,9 @@ impl Machine {
             act(task)
         };
         let (sagas, running) = Sagas::over(config, self.store(), self.time.timer(), noted).unwrap();
+        let mut running = Box::pin(running);
         let result = self.time.run(async {
-            match select(Box::pin(running), pin!(test(sagas))).await {
+            match select(&mut running, pin!(test(sagas))).await {
                 Either::Left((ended, test)) => {
                     assert!(ended.is_err(), "only a failure ends the driver");
                     test.await
@@ -137,7 +138,9 @@ fn a_step_that_panics_hangs_or_says_too_much_is_repeated_and_then_undone() {
             }
         };
         assert_eq!(machine.run(act, start), Outcome::Undone("no attempt is left for hotel".into()));
-        assert_eq!(machine.take_tasks(), format!("+flight {}-flight -hotel", "+hotel ".repeat(25)));
+        // The timeouts of 1, 2, 4, 8 and 16 minutes count as 31 attempts.
+        let attempts = "+hotel ".repeat(if fault == "hang" { 5 } else { 25 });
+        assert_eq!(machine.take_tasks(), format!("+flight {attempts}-flight -hotel"));
     }
 }
 

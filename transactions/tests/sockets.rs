@@ -19,7 +19,7 @@ use quorate_sim::Disk;
 use quorate_transactions::two_phase::{Config, Delivery};
 use quorate_transactions::{TransactionId, TwoPhaseCommit, Vote};
 use quorate_transport::tcp::{self, Tcp};
-use quorate_transport::{Application, Host, Tokio, TokioTimer, drive};
+use quorate_transport::{Application, Driver, Tokio, TokioTimer, drive};
 use quorate_wal::RecordStore;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -69,8 +69,8 @@ async fn run(work_bytes: usize, rate: Option<u64>) -> u64 {
         let mut log_config = quorate_wal::Config::default();
         log_config.segment_bytes = 1 << 16;
         let (log, _) = RecordStore::open_inline(Disk::new(), log_config).unwrap();
-        let (host, handle) = Host::new(core, Commits::default(), 1);
-        tasks.spawn(async move { drive(host, tcp, log, timer).await.map_err(io::Error::other) });
+        let (driver, handle) = Driver::new(core, Commits::default(), 1);
+        tasks.spawn(async move { drive(driver, tcp, log, timer).await.map_err(io::Error::other) });
         handles.push(handle);
     }
     for handle in handles {

@@ -17,10 +17,42 @@ fn a_commit_is_remembered_until_each_log_has_confirmed_it() {
     coordinator.init(NAME, None, TIMEOUT, 8).unwrap();
     assert_eq!(unconfirmed_logs(&coordinator), [LOG, OTHER_LOG]);
 
-    coordinator.confirm(LOG, &[Serial(1)]);
-    coordinator.confirm(OTHER_LOG, &[Serial(2)]);
+    coordinator.confirm(NOW, LOG, &[Serial(1)]);
+    coordinator.confirm(NOW, OTHER_LOG, &[Serial(2)]);
     assert_eq!(unconfirmed_logs(&coordinator), [OTHER_LOG]);
     assert_eq!(coordinator.decision(OTHER_LOG, Serial(1)), Some(Commit));
+
+    // A forced take-over has lost the marker, but not the writes.
+    assert_eq!(coordinator.decision(LOG, Serial(1)), Some(Commit));
+}
+
+#[test]
+fn confirmed_commits_are_told_from_aborts_for_a_week() {
+    const WEEK_MS: u64 = 7 * 24 * 60 * 60 * 1000;
+    let decisions = [Commit, Commit, Commit, Abort, Commit, Commit, Abort, Commit];
+    let mut coordinator = Coordinator::default();
+    coordinator.init(NAME, None, TIMEOUT, 7).unwrap();
+    for (round, decision) in (0..).zip(decisions) {
+        coordinator.enlist(NOW, &call(2 * round), &[LOG]).unwrap();
+        coordinator.end(&call(2 * round + 1), decision).unwrap();
+    }
+    let decisions_of =
+        |it: &Coordinator| [1, 2, 3, 4, 5, 6, 7, 8].map(|n| it.decision(LOG, Serial(n)).unwrap());
+
+    coordinator.confirm(NOW, LOG, &[3, 1, 2, 4, 7].map(Serial));
+    coordinator.confirm(NOW + WEEK_MS, LOG, &[6, 5].map(Serial));
+    assert_eq!(decisions_of(&coordinator), decisions);
+
+    coordinator.confirm(NOW + WEEK_MS + 1, LOG, &[Serial(8)]);
+    assert_eq!(decisions_of(&coordinator)[..3], [Abort; 3]);
+    assert_eq!(decisions_of(&coordinator)[3..], decisions[3..]);
+}
+
+#[test]
+fn a_confirmation_without_a_time_keeps_nothing() {
+    let mut coordinator = with_open_transaction();
+    coordinator.end(&call(1), Commit).unwrap();
+    coordinator.confirm(0, LOG, &[Serial(1)]);
 
     // A late write opens the transaction again, and must not hang.
     assert_eq!(coordinator.decision(LOG, Serial(1)), Some(Abort));
@@ -242,7 +274,7 @@ fn a_log_that_confirms_nothing_blocks_only_its_own_transactions() {
     assert_eq!(coordinator.enlist(NOW, &call(next), &[OTHER_LOG, LOG]), Err(Full));
     assert_eq!(coordinator.enlist(NOW, &call(next), &[OTHER_LOG]), Ok(Serial(65_537)));
 
-    coordinator.confirm(LOG, &[Serial(1)]);
+    coordinator.confirm(NOW, LOG, &[Serial(1)]);
     assert_eq!(coordinator.enlist(NOW, &call(next + 1), &[LOG]), Ok(Serial(65_537)));
 }
 

@@ -4,6 +4,7 @@ mod accidents;
 mod detached;
 mod functions;
 mod log;
+mod own_storage;
 mod services;
 mod stories;
 mod values;
@@ -35,7 +36,6 @@ impl Stage {
         config.sagas.undo_attempts = 2;
         config.sagas.max_output_bytes = 1000;
         config.sagas.max_history_bytes = 2000;
-        config.sagas.max_steps = 20;
         config.sagas.max_signals = 2;
         Some(Self { config, _directory: directory })
     }

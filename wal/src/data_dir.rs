@@ -18,6 +18,7 @@ mod history;
 mod history_file;
 mod image;
 mod inspection;
+mod owned;
 mod reserve;
 mod run;
 mod salvage;
@@ -38,6 +39,7 @@ use crate::recovery::LOCK;
 use crate::sync_mark::{DOUBT, MARK, marked_end};
 
 pub use self::image::{Image, OldRecords};
+pub(crate) use self::owned::{find_owned, has_owner};
 pub use self::run::{OnRollback, Run, RunConfig};
 pub use self::salvage::Salvaged;
 pub use self::upkeep::{ScopedUpkeep, Upkeep};
@@ -236,6 +238,9 @@ fn not_found_as_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 
 /// The file that names the owner of a directory.
 const OWNER: &str = "NODE";
+
+/// The lock that a hosted core holds on its directory.
+pub const OWNER_LOCK: &str = "NODE.lock";
 
 /// The file that names the owner of a host directory. A host has one subdirectory for each of its
 /// parts, so `NODE` would collide with a part named `node` on a case-insensitive file system.

@@ -8,6 +8,8 @@ mod place;
 mod private;
 
 pub use directory::{Directory, DirectoryFile, DirectoryLock};
+#[doc(hidden)]
 pub use journal::Journal;
 pub use memory::{Memory, MemoryFile, MemoryLock};
+#[doc(hidden)]
 pub use place::Place;

@@ -43,14 +43,14 @@ use crate::recovery::Recovered;
 ///
 /// # Invariants
 ///
-/// `boundary().index` is one less than `first_index()`. Only this type changes the log: see
+/// `last_compacted().index` is one less than `first_index()`. Only this type changes the log: see
 /// [`WriteError::Owned`].
 ///
 #[doc = include_str!("entry_log.md")]
 pub struct EntryLog<D: Disk = Directory> {
     wal: Wal<D>,
     /// The boundary of a corrupt, read-only log whose state is older than its low-water mark.
-    salvaged: Option<Boundary>,
+    salvaged: Option<LastCompacted>,
 }
 
 /// An entry. Its position in the log is its index.
@@ -69,7 +69,7 @@ pub struct Entry {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[expect(clippy::exhaustive_structs, reason = "made by callers; a new field changes the format")]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
-pub struct Boundary {
+pub struct LastCompacted {
     /// The index of the entry. 0 if no entry was compacted.
     pub index: Index,
     /// The term of the entry. 0 if no entry was compacted, or if the term was lost in a corrupt
@@ -132,7 +132,7 @@ impl<D: Disk> EntryLog<D> {
         if boundary.index != index && !is_damaged {
             return Err(OpenError::NotEntries);
         }
-        let salvaged = (boundary.index != index).then_some(Boundary { index, term: 0 });
+        let salvaged = (boundary.index != index).then_some(LastCompacted { index, term: 0 });
         wal.shared().state.lock().is_owned = true;
         Ok(Self { wal, salvaged })
     }
@@ -178,7 +178,7 @@ impl<D: Disk> EntryLog<D> {
         let mut tries = 0;
         loop {
             let epoch = self.wal.epoch();
-            let boundary = self.boundary();
+            let boundary = self.last_compacted();
             if index <= boundary.index {
                 break;
             }
@@ -191,10 +191,10 @@ impl<D: Disk> EntryLog<D> {
                     return Err(WriteError::OutOfRange { index, first, last }.into());
                 }
                 // Another call compacted the log in the meantime.
-                Err(ReadError::Compacted { .. }) if self.boundary() != boundary => continue,
+                Err(ReadError::Compacted { .. }) if self.last_compacted() != boundary => continue,
                 Err(error) => return Err(error.into()),
             };
-            let to = Boundary { index, term };
+            let to = LastCompacted { index, term };
             match self.move_to(to, epoch, Following::Kept, &mut tries) {
                 Err(MoveError::Retry) => {}
                 Err(MoveError::Refused(error)) => return Err(error.into()),
@@ -208,7 +208,7 @@ impl<D: Disk> EntryLog<D> {
     /// up to it changed after `epoch`.
     fn move_to(
         &self,
-        boundary: Boundary,
+        boundary: LastCompacted,
         epoch: u64,
         following: Following,
         tries: &mut u32,
@@ -245,11 +245,11 @@ impl<D: Disk> EntryLog<D> {
     /// # Errors
     ///
     /// [`CompactError`]; [`WriteError::OutOfRange`] if the current boundary is later.
-    pub fn install(&self, boundary: Boundary) -> Result<(), CompactError> {
+    pub fn install(&self, boundary: LastCompacted) -> Result<(), CompactError> {
         let mut tries = 0;
         loop {
             let epoch = self.wal.epoch();
-            let before = self.boundary();
+            let before = self.last_compacted();
             if boundary.index < before.index || Index::MAX <= boundary.index {
                 let index = boundary.index;
                 let first = before.index;
@@ -258,7 +258,7 @@ impl<D: Disk> EntryLog<D> {
             }
             let following = match self.term(boundary.index) {
                 Ok(Some(term)) if term == boundary.term => Following::Kept,
-                Err(ReadError::Compacted { .. }) if self.boundary() != before => continue,
+                Err(ReadError::Compacted { .. }) if self.last_compacted() != before => continue,
                 Err(error) => return Err(error.into()),
                 Ok(Some(_)) => Following::Removed,
                 Ok(None) => Following::Absent,
@@ -295,7 +295,7 @@ impl<D: Disk> EntryLog<D> {
 
     /// Returns the last compacted entry.
     #[must_use]
-    pub fn boundary(&self) -> Boundary {
+    pub fn last_compacted(&self) -> LastCompacted {
         self.parts().0
     }
 
@@ -321,13 +321,13 @@ impl<D: Disk> EntryLog<D> {
     /// [`ReadError::Compacted`] below the boundary, and those of [`Wal::read`].
     pub fn term(&self, index: Index) -> Result<Option<u64>, ReadError> {
         loop {
-            let boundary = self.boundary();
+            let boundary = self.last_compacted();
             if index == boundary.index {
                 return Ok(Some(boundary.term));
             }
             match self.wal.read(index) {
                 // It may have become the boundary in the meantime.
-                Err(ReadError::Compacted { .. }) if self.boundary() != boundary => {}
+                Err(ReadError::Compacted { .. }) if self.last_compacted() != boundary => {}
                 read => return read?.map(|record| Ok(decode(record)?.term)).transpose(),
             }
         }
@@ -400,7 +400,7 @@ impl<D: Disk> EntryLog<D> {
         self.wal.close()
     }
 
-    fn parts(&self) -> (Boundary, Bytes) {
+    fn parts(&self) -> (LastCompacted, Bytes) {
         let (boundary, caller) = split(self.wal.state());
         (self.salvaged.unwrap_or(boundary), caller)
     }
@@ -408,7 +408,7 @@ impl<D: Disk> EntryLog<D> {
 
 impl<D: Disk> fmt::Debug for EntryLog<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EntryLog").field("boundary", &self.boundary()).finish_non_exhaustive()
+        f.debug_struct("EntryLog").field("boundary", &self.last_compacted()).finish_non_exhaustive()
     }
 }
 
@@ -436,11 +436,11 @@ impl From<WriteError> for MoveError {
 
 /// Adds the boundary of a new log to the caller's state.
 fn wrapped(mut config: Config) -> Config {
-    config.initial_state = join(Boundary::default(), &config.initial_state);
+    config.initial_state = join(LastCompacted::default(), &config.initial_state);
     config
 }
 
-fn join(boundary: Boundary, caller: &[u8]) -> Bytes {
+fn join(boundary: LastCompacted, caller: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(FIXED_BYTES + caller.len());
     out.put_slice(&MAGIC);
     out.put_u8(VERSION);
@@ -451,9 +451,9 @@ fn join(boundary: Boundary, caller: &[u8]) -> Bytes {
 }
 
 /// Splits a state that was checked when the log was opened.
-fn split(mut state: Bytes) -> (Boundary, Bytes) {
+fn split(mut state: Bytes) -> (LastCompacted, Bytes) {
     state.advance(MAGIC.len() + 1);
-    let boundary = Boundary { index: Index(state.get_u64_le()), term: state.get_u64_le() };
+    let boundary = LastCompacted { index: Index(state.get_u64_le()), term: state.get_u64_le() };
     (boundary, state)
 }
 

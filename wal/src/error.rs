@@ -140,7 +140,14 @@ pub enum OpenError {
     /// [`Recovery::Salvage`](crate::Recovery::Salvage).
     #[error("the log is corrupt: {0}")]
     Corrupt(Damage),
-    /// A segment with needed records does not exist.
+    /// The directory has the data of a node or a host, which a change of the log would destroy.
+    #[error("{path} is the data directory of a node: name another directory")]
+    Owned {
+        /// The directory with the node's owner file.
+        path: String,
+    },
+    /// A segment with needed records does not exist. Restore it from a backup, or
+    /// [`salvage`](crate::salvage) the other records. Empty the directory to begin a new log.
     #[error("segment {} is missing", Name::plain(*sequence))]
     MissingSegment {
         /// The sequence of the segment.
@@ -232,10 +239,11 @@ pub enum WriteError {
     /// is room.
     #[error("no room on the disk")]
     DiskFull,
-    /// The next segment cannot be created, for example because too many files are open. As with
-    /// [`DiskFull`](Self::DiskFull), all records that were not durable are dropped. The log works
-    /// again once the segment can be created.
-    #[error("the next segment cannot be created")]
+    /// The next segment cannot be created, for example because too many files are open, or a
+    /// segment was deleted. As with [`DiskFull`](Self::DiskFull), all records that were not durable
+    /// are dropped. The log works again once the next segment can be created. It does not recover
+    /// from a deletion, but its records stay readable, so that you can copy them.
+    #[error("a segment was deleted, or the next one cannot be created")]
     NoSegment {
         /// The error of the disk.
         source: Arc<io::Error>,

@@ -18,8 +18,8 @@
 mod config;
 #[doc(hidden)]
 pub mod data_dir;
-mod disk;
-mod entry_log;
+pub mod disk;
+pub mod entry_log;
 mod error;
 mod format;
 #[cfg(fuzzing)]
@@ -28,41 +28,40 @@ pub mod fuzzing;
 mod index;
 pub mod inspect;
 mod log;
-mod maintenance;
-mod reading;
+pub mod maintenance;
+mod newest;
+pub mod reading;
 mod record_store;
-mod recovery;
-mod snapshot;
+pub mod recovery;
+pub mod snapshot;
 mod sync;
 mod sync_mark;
 
+#[doc(no_inline)]
 pub use bytes::Bytes;
 pub use config::{Config, ConfigError, Durability, Preallocate, Recovery};
 #[doc(hidden)]
 pub use disk::Journal;
-pub use disk::{Directory, DirectoryFile, DirectoryLock, Memory, MemoryFile, MemoryLock};
-pub use entry_log::{Boundary, CompactError, Entry, EntryLog};
-pub use error::{Damage, Lost, OpenError, ReadError, Unsupported, Why, WriteError};
+pub use disk::{Directory, Memory};
+pub use entry_log::{Entry, EntryLog};
+pub use error::{OpenError, ReadError, WriteError};
 pub use index::Index;
 pub use log::ack::Ack;
 pub use log::batch::Batch;
 pub use log::{IoThread, Stats, Wal};
 #[cfg(feature = "compact")]
-pub use maintenance::compact::{Compacted, Compaction, CompactionError, Compactor, Keyed, Keying};
-pub use maintenance::hold::Hold;
-pub use maintenance::repair::{Copied, CopyError, copy, salvage};
-pub use maintenance::restore::RestoreError;
-pub use maintenance::retention::Retention;
-pub use maintenance::verify::Verified;
+pub use maintenance::{Compaction, Compactor, Keyed};
+pub use maintenance::{Hold, RestoreError, Retention, copy, salvage};
+#[doc(no_inline)]
 pub use quorate_core::{self, Certainty, Instant, NodeId, ParseIdError, Protocol};
-pub use reading::records::Records;
-pub use reading::tail::{Tail, TailError, Visible};
+#[doc(inline)]
+pub use reading::Tail;
+pub use reading::{TailError, Visible};
 pub use record_store::RecordStore;
-pub use recovery::{Cut, Recovered};
-pub use snapshot::{
-    InstallError, Keep, Newest, OpenSnapshotsError, SnapshotConfig, SnapshotDamage,
-    SnapshotReadError, SnapshotReader, SnapshotWhy, SnapshotWriteError, SnapshotWriter, Snapshots,
-};
+pub use recovery::{Damage, Recovered};
+pub use snapshot::SnapshotConfig;
+#[doc(inline)]
+pub use snapshot::Snapshots;
 #[cfg(loom)]
 #[doc(hidden)]
 pub use sync::{WakeUp, forget};

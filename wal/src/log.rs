@@ -11,6 +11,7 @@
 //! create     files for new segments
 //! ack        waiting for a sync
 //! watchers   waking the readers of the end of the log
+//! close      ending the log with a Mark
 //! timers     syncs and Marks that are due at a certain time
 //! io_thread  a thread that writes and syncs, so that futures do not block
 //! truncate   removing the front of the log, and its files
@@ -18,6 +19,7 @@
 
 pub(crate) mod ack;
 pub(crate) mod batch;
+mod close;
 pub(crate) mod create;
 mod io_thread;
 mod job;

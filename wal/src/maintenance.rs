@@ -10,3 +10,11 @@ pub(crate) mod restore;
 pub(crate) mod retention;
 pub(crate) mod scrub;
 pub(crate) mod verify;
+
+#[cfg(feature = "compact")]
+pub use compact::{Compacted, Compaction, CompactionError, Compactor, Keyed, Keying};
+pub use hold::Hold;
+pub use repair::{Copied, CopyError, copy, salvage};
+pub use restore::RestoreError;
+pub use retention::Retention;
+pub use verify::Verified;

@@ -256,8 +256,8 @@ impl<R: Wire, D: Disk + 'static> RecordStore<R, D> {
         })
     }
 
-    /// Makes all records durable, and closes the log: see [`Wal::close`]. Dropping the store has
-    /// the same effect as a crash.
+    /// Makes all records durable, and closes the log: see [`Wal::close`]. Dropping the store
+    /// loses the records that were not synced.
     ///
     /// # Errors
     ///

@@ -1,17 +1,18 @@
-//! Recovery: finding the files and the end of a log when it is opened.
-//!
-//! A crash can leave an incomplete write at the end of the last segment (a *torn tail*), temporary
-//! files, and old segments that were about to be deleted. `open` cleans these up. It reads and
-//! checks everything first, so a log that it refuses as corrupt stays untouched.
-//!
-//! `choose` selects the segment files, `survey` reads them, and `tail` repairs a torn tail.
-//! `salvage` reads what is left of a corrupt log. The documentation of `Wal` explains how a torn
-//! tail is told from corruption.
-//!
-//! Replicas also keep a *sync mark*, a file with the number of synced records. Their log is *in
-//! doubt* if the tail that is cut off may have held acknowledged records. See `sync_mark`.
+//! The findings of recovery, which looks for the files and the end of a log when it is opened.
+
+// A crash can leave an incomplete write at the end of the last segment (a *torn tail*), temporary
+// files, and old segments that were about to be deleted. `open` cleans these up. It reads and
+// checks everything first, so a log that it refuses as corrupt stays untouched.
+//
+// `choose` selects the segment files, `survey` reads them, and `tail` repairs a torn tail.
+// `salvage` reads what is left of a corrupt log. The documentation of `Wal` explains how a torn
+// tail is told from corruption.
+//
+// Replicas also keep a *sync mark*, a file with the number of synced records. Their log is *in
+// doubt* if the tail that is cut off may have held acknowledged records. See `sync_mark`.
 
 mod choose;
+mod creation;
 mod doubt;
 mod edges;
 mod garbled;
@@ -28,17 +29,19 @@ use std::ops::Range;
 use quorate_core::Disk;
 
 pub(crate) use self::choose::choose;
+use self::creation::create_log;
 pub use self::recovered::{Cut, Recovered};
 use self::salvage::Salvaged;
 pub(crate) use self::scan::{Scan, scan};
 use self::survey::{Found, survey};
 use crate::config::{Config, Recovery};
-use crate::error::{Damage, Lost, OpenError, Why, WriteError};
+pub use crate::error::{Damage, Lost, Unsupported, Why};
+use crate::error::{OpenError, WriteError};
 use crate::format::header::Header;
 use crate::format::name::Name;
 use crate::index::Index;
-use crate::log::create;
-use crate::log::segment::{Active, Segments};
+use crate::log::segment::Segments;
+use crate::newest;
 use crate::reading::source::Source;
 use crate::sync_mark::{self, Marking, SyncMark};
 
@@ -74,20 +77,30 @@ pub(crate) fn open<D: Disk>(
     let names = disk.list().map_err(doing("list the files"))?;
     let chosen = choose(disk, &names)?;
     let Some(oldest) = contiguous_start(&chosen.names) else {
-        if lock.is_none() {
-            // Without the lock, this could race with another process that creates the log.
-            return Err(doing("create the log")(io::ErrorKind::PermissionDenied.into()));
-        }
-        check_end(config, Index(1))?;
-        let mark = sync_mark::begin(disk, &names, marking).map_err(doing("remove the mark"))?;
-        return Ok(Opened { mark, ..create_log(disk, config, lock, &names)? });
+        return create_log(disk, config, marking, lock, &names);
     };
 
     // Read and check the files, without changing them.
-    let LogFiles { mut found, lost, doubtful, broken } =
+    let LogFiles { mut found, lost, doubtful, mut broken } =
         read_files(disk, config, &chosen.names, oldest)?;
     found.damaged.extend(chosen.damaged);
-    let mark = check_mark(disk, &names, &found, marking)?;
+    let last = found.segments.active.header.sequence;
+    let missing = newest::find_missing(&names, last);
+    let mark = check_mark(disk, &names, &found, missing.is_some(), marking)?;
+
+    if let Some(sequence) = missing {
+        let first_lost = Some(found.segments.active.content.next_index);
+        let damage = Damage::new(Name::plain(sequence), 0, first_lost, Why::Missing);
+        found.damaged.push(damage);
+
+        // Peers can replace the newest segment of a marked log, so such a log is only in doubt.
+        if marking == Marking::Off {
+            if config.recovery != Recovery::Salvage {
+                return Err(OpenError::MissingSegment { sequence });
+            }
+            broken.get_or_insert(damage);
+        }
+    }
 
     let mut read_only = broken.map(|damage| WriteError::ReadOnly { damage: Some(damage) });
     if lock.is_none() {
@@ -109,7 +122,8 @@ pub(crate) fn open<D: Disk>(
                 disk.remove(&name).map_err(doing("remove an obsolete file"))?;
             }
             tail::repair(disk, config, active, found.torn, &mut cut)
-                .map_err(doing("repair the tail"))
+                .map_err(doing("repair the tail"))?;
+            newest::reset(disk, &names, last).map_err(doing("note the newest segment"))
         });
         match repaired {
             // The lock file was writable, but the log is not. Fall back to reading.
@@ -134,6 +148,7 @@ fn check_mark<D: Disk>(
     disk: &D,
     names: &[String],
     found: &Found<D::File>,
+    lacks_newest: bool,
     marking: Marking,
 ) -> Result<Option<SyncMark>, OpenError> {
     if marking == Marking::Off {
@@ -148,7 +163,7 @@ fn check_mark<D: Disk>(
     let end = sync_mark::End {
         log_id: active.header.log_id,
         next_index: Index(active.content.next_index),
-        is_garbled,
+        is_doubtful: is_garbled || lacks_newest,
     };
     SyncMark::check(disk, names, end, marking).map(Some)
 }
@@ -272,6 +287,10 @@ pub(crate) fn examine<D: Disk>(disk: &D, config: &Config) -> Result<Option<Exami
     config.check()?;
     let names = disk.list().map_err(doing("list the files"))?;
     let chosen = choose(disk, &names)?;
+    let last = chosen.names.last().map_or(0, |name| name.last());
+    if let Some(sequence) = newest::find_missing(&names, last) {
+        return Err(OpenError::MissingSegment { sequence });
+    }
     let Some(oldest) = contiguous_start(&chosen.names) else { return Ok(None) };
 
     let mut found = survey(disk, config, &chosen.names[oldest..])?;
@@ -301,58 +320,6 @@ fn contiguous_start(names: &[Name]) -> Option<usize> {
         start -= 1;
     }
     Some(start)
-}
-
-/// Creates a log.
-fn create_log<D: Disk>(
-    disk: &D,
-    config: &Config,
-    lock: Option<D::Lock>,
-    names: &[String],
-) -> Result<Opened<D>, OpenError> {
-    for name in names.iter().filter(|name| Name::is_temporary(name)) {
-        disk.remove(name).map_err(doing("remove an obsolete file"))?;
-    }
-
-    let header = Header {
-        log_id: config.seed.unwrap_or_else(random_id),
-        sequence: 1,
-        merged: None,
-        next_index: 1,
-        first_index: 1,
-        previous_crc: 0,
-        state: config.initial_state.clone(),
-    };
-
-    let created = create::new_segment(disk, &header).and_then(|segment| {
-        segment.publish(disk).inspect_err(|_| {
-            segment.discard(disk);
-            // The file may have its final name already. Remove it, so that the next opening does
-            // not find a log.
-            _ = disk.remove(&header.name().to_string());
-        })?;
-        Ok(segment.file)
-    });
-    let file = created.map_err(|error| doing("create the log")(error.into()))?;
-
-    let active = Active::new(header, file);
-    let segments = Segments::new(active, config.footer_cache_bytes);
-    let recovered = Recovered {
-        range: Index(1)..Index(1),
-        cut: None,
-        segments: 1,
-        damaged: Vec::new(),
-        lost: Vec::new(),
-        doubtful: Vec::new(),
-        read_only: None,
-    };
-    Ok(Opened { lock, segments, recovered, mark: None })
-}
-
-/// Returns a random number. The standard library offers no other source of random bits.
-fn random_id() -> u64 {
-    use std::hash::{BuildHasher as _, Hasher as _, RandomState};
-    RandomState::new().build_hasher().finish()
 }
 
 /// Checks that the segments cover all records from the low-water mark on, and that the end of the

@@ -50,8 +50,8 @@ pub(crate) enum Marking {
 pub(crate) struct End {
     pub(crate) log_id: u64,
     pub(crate) next_index: Index,
-    /// Whether a bad tail follows that may have been synced.
-    pub(crate) is_garbled: bool,
+    /// Whether a bad tail or a missing segment follows, which may have had synced records.
+    pub(crate) is_doubtful: bool,
 }
 
 impl<D: Disk> Wal<D> {
@@ -118,7 +118,7 @@ impl SyncMark {
         end: End,
         marking: Marking,
     ) -> Result<Self, OpenError> {
-        let mut has_doubt = end.is_garbled || has(names, DOUBT);
+        let mut has_doubt = end.is_doubtful || has(names, DOUBT);
         let mut next_index = Some(NO_RECORDS);
         if has(names, MARK) {
             let mark = read(disk).map_err(|source| OpenError::Io { doing: "read MARK", source })?;

@@ -13,9 +13,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_sim::Disk;
+use quorate_wal::maintenance::CompactionError;
 use quorate_wal::{
-    Compaction, CompactionError, Config, Index, Keyed, Memory, Preallocate, ReadError, Retention,
-    Tail, TailError, Visible, Wal,
+    Compaction, Config, Index, Keyed, Memory, Preallocate, ReadError, Retention, Tail, TailError,
+    Visible, Wal,
 };
 
 use crate::laws::{check_kept, key_of};
@@ -36,7 +37,7 @@ fn the_newest_record_of_each_key_stays_at_its_index() {
     assert_eq!(short(&disk), ["0001-0003.g1", "0004"]);
     for is_reopened in [false, true] {
         if is_reopened {
-            drop(wal);
+            wal.abandon();
             disk.crash_losing_unsynced();
             wal = open(disk.clone());
         }
@@ -114,7 +115,7 @@ fn a_tombstone_is_removed_when_it_is_old_enough() {
     wal.roll().expect("there is room");
     assert_eq!(at(&wal, 10_999), [2, 3, 4]);
     assert_eq!(short(&disk)[0], "0001-0001.g1", "it was made no younger");
-    drop(wal);
+    wal.abandon();
     disk.crash_losing_unsynced();
     wal = open(disk.clone());
     assert_eq!(at(&wal, 10_999), [2, 3, 4], "the next Seal has the time 10,000");
@@ -173,7 +174,7 @@ fn a_compacted_segment_can_be_compacted_again() {
             first.starts_with("0001-") && first.ends_with(&format!(".g{generation}")),
             "{first}"
         );
-        drop(wal);
+        wal.abandon();
         disk.crash_losing_unsynced();
         wal = open(disk.clone());
         assert_eq!(indexes(&wal), (last - 4..=last).collect::<Vec<_>>());
@@ -252,7 +253,7 @@ fn a_compacted_segment_can_be_truncated() {
             }
             wal.roll().expect("there is room");
             compact(&wal);
-            drop(wal);
+            wal.abandon();
             disk.crash_losing_unsynced();
             wal = open(disk.clone());
         }
@@ -302,7 +303,7 @@ fn logs_with_every_preallocation_can_be_compacted() {
             let end = round * 16;
             assert_eq!(indexes(&wal), (end - 4..=end).collect::<Vec<_>>(), "{preallocate:?}");
             if round % 2 == 0 {
-                drop(wal);
+                wal.abandon();
                 disk.crash_losing_unsynced();
                 wal = open();
             }

@@ -81,7 +81,7 @@ fn a_compacted_segment_as_bytes() {
     wal.roll().expect("memory has room");
     wal.append_batch(["hello", "hello"]).and_then(|ack| ack.wait()).expect("memory has room");
     wal.roll().expect("memory has room");
-    drop(wal);
+    wal.abandon();
     let bytes = COMPACTED.concat().replace(' ', "");
     #[cfg(feature = "compact")]
     {
@@ -102,7 +102,7 @@ fn a_compacted_segment_as_bytes() {
     let (wal, recovered) = Wal::open_on(disk.clone(), Config::default()).expect("it is undamaged");
     assert_eq!((recovered.range, recovered.segments), (Index(1)..Index(5), 2));
     assert_eq!(
-        disk.list().expect("memory can be listed").len(),
+        disk.list().expect("memory can be listed").iter().filter(|it| it.ends_with(".wal")).count(),
         2,
         "the replaced files are removed"
     );
@@ -160,7 +160,7 @@ fn hashicorp_delete_range() {
     ] {
         let (disk, wal) = make();
         wal.truncate_prefix(Index(to)).expect("memory has room");
-        drop(wal);
+        wal.abandon();
         let wal = open(&disk);
         assert_eq!((wal.first_index(), wal.next_index()), (Index(first), Index(next)), "to {to}");
         assert_eq!(segments(&disk), files, "to {to}");
@@ -168,7 +168,7 @@ fn hashicorp_delete_range() {
     }
     let (disk, wal) = make();
     wal.truncate_suffix(Index(1_108)).and_then(|ack| ack.wait()).expect("memory has room");
-    drop(wal);
+    wal.abandon();
     let wal = open(&disk);
     assert_eq!((wal.first_index(), wal.next_index()), (Index(1_000), Index(1_108)));
     let ack = wal.append("again").expect("the value is within its limits");

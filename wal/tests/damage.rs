@@ -273,7 +273,7 @@ fn a_copy_of_a_torn_log_ends_where_opening_truncates() {
             .expect("the value is within its limits"),
     );
     wal.sync().expect("memory has room");
-    drop(wal);
+    wal.abandon();
     let (name, mut content) = segments(&disk).swap_remove(0);
     content[64 + 3 * 32 + 24] ^= 1;
     disk.set_content(&name, content);
@@ -300,7 +300,7 @@ fn a_copy_ignores_leftovers_of_a_removal() {
     let (disk, wal) = log(Preallocate::None);
     let (name, content) = segments(&disk).swap_remove(0);
     wal.truncate_prefix(Index(8)).expect("memory has room");
-    drop(wal);
+    wal.abandon();
     disk.set_content(&name, content);
     assert_eq!(copied(&disk), (records()[7..].to_vec(), vec![]));
 }
@@ -321,7 +321,7 @@ fn a_copy_fits_into_the_backlog_of_the_new_log() {
 #[test]
 fn any_flipped_bit_of_a_killed_log_is_refused_or_loses_the_last_group() {
     let (disk, wal) = log(Preallocate::None);
-    drop(wal);
+    wal.abandon();
     each_flip(&disk, |name, offset, copy| {
         if let Ok((wal, recovered)) = Wal::open_on(copy, verified()) {
             if !recovered.damaged.is_empty() {
@@ -337,7 +337,7 @@ fn any_flipped_bit_of_a_killed_log_is_refused_or_loses_the_last_group() {
 #[test]
 fn a_log_opens_only_if_it_is_cut_in_its_last_group() {
     let (disk, wal) = log(Preallocate::ZeroAhead { step: 4_096 });
-    drop(wal);
+    wal.abandon();
     let (name, content) = segments(&disk).pop().expect("it is not empty");
     let used = content.iter().rposition(|byte| *byte != 0).expect("it has a header") + 1;
     let used = used.next_multiple_of(8);
@@ -359,7 +359,7 @@ fn a_log_opens_only_if_it_is_cut_in_its_last_group() {
 #[test]
 fn a_torn_tail_is_kept_in_a_file_and_refused_by_strict_recovery() {
     let (disk, wal) = log(Preallocate::None);
-    drop(wal);
+    wal.abandon();
     let (name, mut content) = segments(&disk).pop().expect("it is not empty");
     let end = content.len();
     content[end - 1] ^= 1;
@@ -431,7 +431,7 @@ fn a_record_may_contain_frames_of_its_own_segment() {
     wal.append("first").and_then(|ack| ack.wait()).expect("memory has room");
     let own = disk.content("00000000000000000001.wal").expect("the file exists");
     wal.append(own.clone()).and_then(|ack| ack.wait()).expect("memory has room");
-    drop(wal);
+    wal.abandon();
     let whole = disk.content("00000000000000000001.wal").expect("the file exists");
     for len in (96..=whole.len()).step_by(8) {
         let copy = disk.fork();

@@ -45,7 +45,7 @@ fn without_syncs_an_ack_means_written_and_a_sync_means_durable() {
     assert_eq!(wal.sync().expect("the disk works"), Index(3));
     assert_eq!(wal.stats().syncs, before + 1, "none for nothing");
     append(&wal, "three");
-    drop(wal);
+    wal.abandon();
     disk.crash_losing_unsynced();
     let wal = open(&disk, &config);
     assert_eq!(wal.next_index(), Index(3), "the third was written, and not durable");
@@ -57,7 +57,7 @@ fn written_records_survive_the_process() {
     let config = with(Durability::Never);
     let wal = open(&disk, &config);
     append(&wal, "one");
-    drop(wal);
+    wal.abandon();
     assert_eq!(open(&disk, &config).next_index(), Index(2));
 }
 
@@ -75,7 +75,7 @@ fn unsynced_groups_are_lost_from_the_end_and_never_make_a_log_corrupt() {
                 durable = wal.sync().expect("the disk works").0;
             }
         }
-        drop(wal);
+        wal.abandon();
         disk.crash(seed);
         let wal = open(&disk, &config);
         assert!(durable <= wal.next_index().0, "seed {seed}");
@@ -147,7 +147,7 @@ fn an_idle_log_writes_a_mark_that_reveals_damage_in_its_last_group() {
     assert_eq!(wal.stats().syncs, before);
     wal.handle_timeout(at(70));
     assert_eq!((wal.stats().syncs, wal.poll_timeout()), (before + 1, None));
-    drop(wal);
+    wal.abandon();
     disk.crash_losing_unsynced();
     let name = "00000000000000000001.wal";
     assert!(disk.flip(name, 64 + 32 + 24, 0), "the second record");
@@ -240,7 +240,7 @@ fn segments_are_removed_only_after_the_mark_is_durable_in_every_mode() {
     append(&wal, "more");
     wal.retain(&Retention { records: Some(5), ..Retention::default() }, 0).expect("the disk works");
     disk.crash_losing_unsynced();
-    drop(wal);
+    wal.abandon();
     let wal = open(&disk, &with(Durability::Never));
     assert!(Index(20) < wal.first_index() && wal.next_index() == Index(42));
 }
@@ -281,7 +281,7 @@ fn flushed_records_survive_the_process_and_become_durable_when_awaited() {
     other.wait().expect("the disk works");
     drop(wal.append("three").expect("there is room"));
     wal.flush().expect("the disk works");
-    drop(wal);
+    wal.abandon();
     let wal = open(&disk, &config());
     assert_eq!(read_all(&wal), ["one", "two", "three"], "the system kept it");
 }
@@ -325,7 +325,7 @@ fn flushes_and_waits_work_with_an_io_thread() {
         wal.sync().expect("the disk works");
         drop(thread);
         disk.crash_losing_unsynced();
-        drop(wal);
+        wal.abandon();
         assert_eq!(read_all(&open(&disk, &config())).len(), 200);
     }
 }
@@ -339,7 +339,7 @@ fn a_roll_costs_four_syncs_including_earlier_records() {
     let before = wal.stats().syncs;
     wal.roll().expect("the disk works");
     assert_eq!(wal.stats().syncs, before + 4, "records, Seal, header, folder");
-    drop(wal);
+    wal.abandon();
     disk.crash_losing_unsynced();
     let wal = open(&disk, &config);
     assert_eq!((read_all(&wal).len(), wal.stats().rolls), (1, 0));
@@ -354,11 +354,11 @@ fn an_idle_log_that_was_killed_gets_its_mark_after_the_next_open() {
     let wal = open(&disk, &config);
     assert_eq!(wal.poll_timeout(), None, "there is nothing to certify");
     append(&wal, "a");
-    drop(wal);
+    wal.abandon();
     let wal = open(&disk, &config);
     assert_eq!(wal.poll_timeout(), Some(at(10)));
     wal.handle_timeout(at(10));
-    drop(wal);
+    wal.abandon();
     assert_eq!(open(&disk, &config).poll_timeout(), None, "there is a Mark");
     assert!(disk.flip("00000000000000000001.wal", 64 + 24, 0));
     assert!(Wal::open_on(disk, config).is_err(), "the damage does not look like a torn write");
@@ -376,7 +376,7 @@ fn a_roll_seals_a_segment_unless_it_is_empty() {
     assert_eq!((wal.stats().rolls, wal.durable_end()), (1, Index(2)));
     append(&wal, "two");
     disk.crash_losing_unsynced();
-    drop(wal);
+    wal.abandon();
     let (wal, recovered) = Wal::open_on(disk, config()).expect("a log opens after a crash");
     assert_eq!((read_all(&wal).len(), recovered.segments), (2, 2));
 }

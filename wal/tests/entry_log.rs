@@ -4,10 +4,9 @@ use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_sim::Disk;
-use quorate_wal::{
-    Boundary, CompactError, Config, Entry, EntryLog, Index, Memory, OpenError, ReadError,
-    Unsupported, Wal, WriteError,
-};
+use quorate_wal::entry_log::{CompactError, LastCompacted};
+use quorate_wal::recovery::Unsupported;
+use quorate_wal::{Config, Entry, EntryLog, Index, Memory, OpenError, ReadError, Wal, WriteError};
 
 use crate::small::{config, read_all};
 
@@ -32,7 +31,7 @@ struct View {
 }
 
 fn view<D: quorate_core::Disk>(log: &EntryLog<D>) -> View {
-    let boundary = log.boundary();
+    let boundary = log.last_compacted();
     let found = log.entries(log.first_index()..log.next_index(), u64::MAX).expect("the disk works");
     let terms: Vec<u64> = found.iter().map(|entry| entry.term).collect();
     assert_eq!(found, entries(&terms), "the data is that of the term");
@@ -126,11 +125,11 @@ fn invalid_changes_are_refused_before_anything_changes() {
         other => panic!("{other:?}"),
     }
     for index in [0, 2, u64::MAX] {
-        let boundary = Boundary { index: Index(index), term: 9 };
+        let boundary = LastCompacted { index: Index(index), term: 9 };
         log.install(boundary).expect_err("the boundary is beyond it, or there is none");
     }
     log.compact_to(Index(2)).expect("it was passed before");
-    log.install(Boundary { index: Index(3), term: 3 }).expect("it is the boundary");
+    log.install(LastCompacted { index: Index(3), term: 3 }).expect("it is the boundary");
     assert_eq!(view(&log), before);
 }
 
@@ -138,7 +137,7 @@ fn invalid_changes_are_refused_before_anything_changes() {
 fn a_snapshot_of_the_leader_replaces_conflicting_entries() {
     let install = |index, term| {
         let log = etcd();
-        log.install(Boundary { index: Index(index), term }).expect("memory has room");
+        log.install(LastCompacted { index: Index(index), term }).expect("memory has room");
         let view = view(&log);
         assert_eq!(view.state, "vote");
         (view.boundary, view.terms)
@@ -158,7 +157,7 @@ fn a_log_of_another_kind_is_refused() {
     let (wal, _) = Wal::open_on(disk.clone(), config()).expect("it is undamaged");
     let state = [&b"ENTRIES\x02"[..], &[0; 16]].concat();
     wal.set_state(state).and_then(|ack| ack.wait()).expect("memory has room");
-    drop(wal);
+    wal.abandon();
     let opened = EntryLog::open_on(disk.clone(), config()).map(drop);
     let unknown = opened.expect_err("the entries are of another version");
     assert!(matches!(unknown, OpenError::Unsupported(Unsupported::Entries(2))), "{unknown:?}");
@@ -166,7 +165,7 @@ fn a_log_of_another_kind_is_refused() {
     let (wal, _) = Wal::open_on(disk.clone(), config()).expect("it is undamaged");
     let state = [&b"ENTRIES\x01"[..], &[9; 16]].concat();
     wal.set_state(state).and_then(|ack| ack.wait()).expect("memory has room");
-    drop(wal);
+    wal.abandon();
     let opened = EntryLog::open_on(disk, config()).map(drop);
     assert!(matches!(opened, Err(OpenError::NotEntries)), "another boundary: {opened:?}");
 
@@ -174,10 +173,11 @@ fn a_log_of_another_kind_is_refused() {
     let log = open(&disk);
     let refused = log.wal().append("short").map(drop);
     assert!(matches!(refused, Err(WriteError::Owned)), "{refused:?}");
+    log.wal().clone().abandon();
     drop(log);
     let (wal, _) = Wal::open_on(disk.clone(), config()).expect("it is undamaged");
     wal.append("short").and_then(|ack| ack.wait()).expect("memory has room");
-    drop(wal);
+    wal.abandon();
     let log = open(&disk);
     assert!(matches!(log.term(Index(1)), Err(ReadError::Io(_))), "the record is no entry");
 }
@@ -196,7 +196,7 @@ fn apply(log: &EntryLog<Disk>, step: &Step) -> Result<(), CompactError> {
         Step::Append(from, terms) => log.append(Index(*from), &entries(terms))?.wait()?,
         Step::Compact(index) => log.compact_to(Index(*index))?,
         Step::Install(index, term) => {
-            log.install(Boundary { index: Index(*index), term: *term })?;
+            log.install(LastCompacted { index: Index(*index), term: *term })?;
         }
         Step::State(byte) => log.set_state(&[*byte])?.wait()?,
     }
@@ -294,6 +294,7 @@ fn the_power_goes_at_any_step() {
                 }
                 acknowledged = attempted.clone();
             }
+            log.wal().clone().abandon();
             drop(log);
             disk.fail_no_more();
             disk.crash(entropy);
@@ -360,7 +361,8 @@ proptest! {
             prop_assert_eq!(apply(&log, &step).is_ok(), expect, "{:?}", step);
             prop_assert_eq!(&view(&log), &model, "{:?}", step);
             if number % 3 == 2 {
-                drop(log);
+                log.wal().clone().abandon();
+drop(log);
                 disk.crash_losing_unsynced();
                 log = open(&disk);
                 prop_assert_eq!(&view(&log), &model);

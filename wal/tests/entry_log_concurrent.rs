@@ -12,9 +12,11 @@ use std::time::Duration;
 use futures::Stream as _;
 use parking_lot::Mutex;
 use quorate_sim::{Disk, Op};
+use quorate_wal::entry_log::LastCompacted;
+use quorate_wal::snapshot::InstallError;
 use quorate_wal::{
-    Boundary, Durability, Entry, EntryLog, Index, InstallError, Memory, ReadError, Recovery,
-    SnapshotConfig, Snapshots, Visible, WriteError,
+    Durability, Entry, EntryLog, Index, Memory, ReadError, Recovery, SnapshotConfig, Snapshots,
+    Visible, WriteError,
 };
 
 use crate::hooked::{At, Hooked};
@@ -65,10 +67,15 @@ fn a_new_boundary_is_durable_in_every_mode() {
         append(&log, &entries(50, 1, 100));
         log.wal().sync().expect("there is room");
         log.compact_to(Index(40)).expect("the entry exists");
+        log.wal().clone().abandon();
         drop(log);
         disk.crash_losing_unsynced();
         let (log, _) = EntryLog::open_on(disk, config).expect("a log opens after a power cut");
-        assert_eq!(log.boundary(), Boundary { index: Index(40), term: 1 }, "{durability:?}");
+        assert_eq!(
+            log.last_compacted(),
+            LastCompacted { index: Index(40), term: 1 },
+            "{durability:?}"
+        );
     }
 }
 
@@ -87,7 +94,7 @@ fn the_term_of_the_boundary_is_known_while_it_moves() {
             is_over.store(true, Ordering::Relaxed);
         });
         while !is_over.load(Ordering::Relaxed) {
-            let next = log.boundary().index.plus(1).min(Index(LAST));
+            let next = log.last_compacted().index.plus(1).min(Index(LAST));
             match log.term(next) {
                 Ok(term) => assert_eq!(term, Some(7)),
                 Err(ReadError::Compacted { first_index }) => {
@@ -164,7 +171,11 @@ fn entries_of_a_damaged_log_are_salvaged() {
     let mut config = config();
     config.recovery = Recovery::Salvage;
     let (log, _) = EntryLog::open_on(disk, config).expect("the entries are all there");
-    assert_eq!(log.boundary(), Boundary { index: Index(4), term: 0 }, "its term is not known");
+    assert_eq!(
+        log.last_compacted(),
+        LastCompacted { index: Index(4), term: 0 },
+        "its term is not known"
+    );
     assert_eq!(log.entries(Index(5)..Index(13), u64::MAX).expect("the disk works").len(), 8);
 }
 
@@ -215,7 +226,7 @@ fn only_the_entry_log_truncates_for_a_snapshot() {
     #[cfg(feature = "compact")]
     assert!(log.wal().compactor(&quorate_wal::Compaction::default(), 1).is_err());
     log.compact_to(Index(snapshots.kept_from().0 - 1)).expect("the entry exists");
-    assert_eq!(log.boundary(), Boundary { index: Index(20), term: 1 }, "two are kept");
+    assert_eq!(log.last_compacted(), LastCompacted { index: Index(20), term: 1 }, "two are kept");
     drop(snapshots);
     log.close().expect("there is room");
     let (_, recovered) = EntryLog::open_on(disk, config()).expect("its boundary fits");
@@ -240,17 +251,17 @@ fn log(
 #[test]
 fn an_installed_boundary_is_not_changed() {
     for nth in 1..12 {
-        let given = Boundary { index: Index(5), term: 2 };
+        let given = LastCompacted { index: Index(5), term: 2 };
         let overwritten = log(nth, |log| {
             let ack = log.append(Index(5), &entries(2, 3, 10));
             ack.and_then(quorate_wal::Ack::wait).expect("there is room");
         });
         overwritten.install(given).expect("there is room");
-        assert_eq!(overwritten.boundary(), given, "overwritten at read {nth}");
-        let given = Boundary { index: Index(5), term: 4 };
+        assert_eq!(overwritten.last_compacted(), given, "overwritten at read {nth}");
+        let given = LastCompacted { index: Index(5), term: 4 };
         let compacted = log(nth, |log| log.compact_to(Index(3)).expect("the entry exists"));
         compacted.install(given).expect("there is room");
-        assert_eq!(compacted.boundary(), given, "compacted at read {nth}");
+        assert_eq!(compacted.last_compacted(), given, "compacted at read {nth}");
     }
 }
 

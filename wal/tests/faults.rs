@@ -80,7 +80,7 @@ fn a_full_disk_at_any_byte_loses_nothing_acknowledged() {
         kept.push(record(99));
         wal.append(record(99)).and_then(|ack| ack.wait()).expect("there is room again");
         assert_eq!(read_all(&wal), kept);
-        drop(wal);
+        wal.abandon();
         disk.crash(room);
         let (wal, _) = Wal::open_on(disk, config).expect("a log opens after a crash");
         assert_eq!(read_all(&wal), kept, "{room} bytes");
@@ -112,7 +112,7 @@ fn a_second_opener_is_refused_in_one_process() {
     assert!(matches!(clone.append("x"), Err(WriteError::Closed)));
     let (wal, _) = Wal::open(&path, config()).expect("it was closed");
     drop(clone);
-    drop(wal);
+    wal.abandon();
     Wal::open(&path, config()).expect("the last handle is dropped");
 }
 

@@ -26,7 +26,7 @@ fn a_log_opens_if_not_even_old_bytes_can_be_overwritten() {
         if is_closed {
             wal.close().expect("there is room");
         } else {
-            drop(wal);
+            wal.abandon();
         }
         if is_torn {
             let name = "00000000000000000001.wal";
@@ -42,7 +42,7 @@ fn a_log_opens_if_not_even_old_bytes_can_be_overwritten() {
         assert!(matches!(refused, Err(WriteError::DiskFull)), "{refused:?}");
         disk.forget();
         append(&wal, "more");
-        drop(wal);
+        wal.abandon();
         let (wal, _) = Wal::open_on(disk, config()).expect("a log opens after a kill");
         assert_eq!(read_all(&wal).len(), expected.len() + 1);
     }
@@ -61,7 +61,7 @@ fn a_tail_without_room_for_a_copy_is_rewritten_before_the_next_write() {
     disk.fail(Op::Sync, 1, io::ErrorKind::StorageFull);
     let failed = wal.append(vec![2; 20_000]).and_then(quorate_wal::Ack::wait);
     assert!(matches!(failed, Err(WriteError::Poisoned { .. })), "{failed:?}");
-    drop(wal);
+    wal.abandon();
     disk.set_capacity(disk.used_bytes());
     let (wal, recovered) = Wal::open_on(disk.clone(), config.clone()).expect("the log opens");
     assert_eq!(recovered.range, Index(1)..Index(3), "it may be there, and so it is served");
@@ -69,7 +69,7 @@ fn a_tail_without_room_for_a_copy_is_rewritten_before_the_next_write() {
     assert!(matches!(refused, Err(WriteError::DiskFull)), "{refused:?}");
     disk.clear_capacity();
     append(&wal, "three");
-    drop(wal);
+    wal.abandon();
     disk.crash_losing_unsynced();
     let (wal, _) = Wal::open_on(disk, config).expect("a log opens after a power cut");
     assert_eq!(wal.read(Index(3)).expect("the log is undamaged").as_deref(), Some(&b"three"[..]));
@@ -105,7 +105,7 @@ fn truncating_the_front_frees_a_full_disk() {
             wal.truncate_prefix(end).unwrap_or_else(|error| panic!("{case}: {error:?}"));
             assert!(disk.used_bytes() < before / 2, "{case}: {} bytes", disk.used_bytes());
             append(&wal, "there is room again");
-            drop(wal);
+            wal.abandon();
             disk.crash_losing_unsynced();
             let (wal, _) = Wal::open_on(disk, config).expect("a log opens after a power cut");
             assert_eq!(wal.first_index(), end, "{case}");
@@ -126,14 +126,14 @@ fn a_full_disk_can_be_freed_after_a_record_that_is_longer_than_a_segment() {
         let before = disk.used_bytes();
         disk.set_capacity(before);
         if restarts {
-            drop(wal);
+            wal.abandon();
             (wal, _) = Wal::open_on(disk.clone(), config.clone()).expect("it opens on a full disk");
         }
         wal.truncate_prefix(Index(4)).unwrap_or_else(|error| panic!("{case}: {error:?}"));
         assert!(disk.used_bytes() < before, "{case}");
 
         append(&wal, "there is room again");
-        drop(wal);
+        wal.abandon();
         disk.crash_losing_unsynced();
         let (_, recovered) = Wal::open_on(disk, config).expect("a log opens after a power cut");
         assert_eq!(recovered.range, Index(4)..Index(6), "{case}");
@@ -145,7 +145,7 @@ fn a_disk_that_becomes_full_right_after_a_recovery_can_be_freed() {
     let mut config = config();
     config.preallocate = Preallocate::default();
     let (disk, wal) = with_long_records(&config);
-    drop(wal);
+    wal.abandon();
     let (wal, _) = Wal::open_on(disk.clone(), config).expect("a log opens after a kill");
 
     let before = disk.used_bytes();
@@ -159,7 +159,7 @@ fn a_torn_tail_that_is_cut_on_a_full_disk_leaves_the_reserve() {
     let mut config = config();
     config.preallocate = Preallocate::default();
     let (disk, wal) = with_long_records(&config);
-    drop(wal);
+    wal.abandon();
     let last_segment = disk.open("00000000000000000004.wal").unwrap();
     last_segment.write_all_at(500, b"torn").unwrap();
     drop(last_segment);
@@ -178,7 +178,7 @@ fn a_segment_that_is_copied_for_a_refused_append_keeps_the_reserve() {
     let mut config = config();
     config.preallocate = Preallocate::default();
     let (disk, wal) = with_long_records(&config);
-    drop(wal);
+    wal.abandon();
     disk.set_capacity(disk.used_bytes());
     let (wal, _) = Wal::open_on(disk.clone(), config).expect("it opens on a full disk");
 
@@ -268,7 +268,7 @@ fn a_log_works_again_after_a_segment_could_not_be_created() {
     assert!(matches!(refused, Err(WriteError::NoSegment { .. })), "{refused:?}");
     append(&wal, "two");
     wal.roll().expect("it can be made now");
-    drop(wal);
+    wal.abandon();
     disk.crash_losing_unsynced();
     let (wal, _) = Wal::open_on(disk, config()).expect("a log opens after a power cut");
     assert_eq!(read_all(&wal), ["one", "two"]);
@@ -290,7 +290,7 @@ fn a_useless_spare_file_does_not_stop_a_log() {
         disk.fail(op, 1, kind);
         wal.roll().unwrap_or_else(|error| panic!("{op:?}: another file will do: {error:?}"));
         append(&wal, "three");
-        drop(wal);
+        wal.abandon();
         disk.crash_losing_unsynced();
         let (wal, _) = Wal::open_on(disk, config).expect("a log opens after a power cut");
         assert_eq!(read_all(&wal), ["two", "three"], "{op:?}");
@@ -303,7 +303,7 @@ fn a_full_disk_can_be_freed_after_a_restart_and_during_other_writes() {
     (config.preallocate, config.segment_bytes) = (Preallocate::ZeroAhead { step: 4_096 }, 9_000);
     for record_bytes in [8, 100, 500, 3_000] {
         let (disk, wal) = fill(&config, record_bytes);
-        drop(wal);
+        wal.abandon();
         disk.crash_keeping_unsynced();
         let (wal, _) = Wal::open_on(disk, config.clone()).expect("it opens on a full disk");
         let end = wal.next_index();

@@ -1,6 +1,7 @@
 //! The tests of this crate, except those that need a program of their own. Run one module with
 //! `cargo test -p quorate-wal MODULE::`.
 
+mod accidents;
 #[cfg(feature = "compact")]
 mod compact;
 mod conformance;

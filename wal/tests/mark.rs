@@ -40,6 +40,13 @@ fn write(store: &Store, records: impl IntoIterator<Item = Bytes>) {
     }
 }
 
+/// Leaves the files as a killed process does.
+fn abandon(store: Store) {
+    let wal = store.wal().clone();
+    drop(store);
+    wal.abandon();
+}
+
 fn save(store: &Store) {
     block_on(store.save_mark()).expect("the disk works");
 }
@@ -74,7 +81,7 @@ fn stopped(stop: Stop) -> (Disk, Range<u64>) {
     }
     let last = start..end();
     assert!(last.contains(&512), "{last:?}");
-    drop(store);
+    abandon(store);
     disk.crash_losing_unsynced();
     (disk, last)
 }
@@ -153,7 +160,7 @@ fn a_missing_last_segment_is_refused() {
     store.append(WriteId(2), record(10)).expect("the log is open");
     block_on(store.sync()).expect("the disk works");
     save(&store);
-    drop(store);
+    abandon(store);
     disk.remove("00000000000000000002.wal").expect("it exists");
     assert_refused(&disk);
 }
@@ -171,7 +178,7 @@ fn incomplete_writes_never_give_doubt() {
             store.append(WriteId(index), record(400)).expect("the log is open");
         }
         block_on(store.sync()).expect("the disk works");
-        drop(store);
+        abandon(store);
         let new = disk.content(SEGMENT).expect("it exists");
         old.resize(new.len(), 0);
         for written in 0..1 << 5 {
@@ -284,7 +291,9 @@ fn a_mark_survives_a_flipped_bit_and_gives_doubt_if_it_is_destroyed() {
     for offset in 0..64 {
         let (disk, last) = stopped(Stop::Clean);
         assert!(disk.flip("MARK", offset, 3));
-        assert!(!open(&disk).expect("one copy is left").is_in_doubt());
+        let store = open(&disk).expect("one copy is left");
+        assert!(!store.is_in_doubt());
+        abandon(store);
         assert!(disk.flip(SEGMENT, last.start + 40, 0));
         assert!(open(&disk).is_err());
     }
@@ -294,7 +303,7 @@ fn a_mark_survives_a_flipped_bit_and_gives_doubt_if_it_is_destroyed() {
     assert!(store.is_in_doubt() && count(&store) == 2);
     store.end_doubt();
     save(&store);
-    drop(store);
+    abandon(store);
     assert!(!open(&disk).expect("the log is intact").is_in_doubt());
 }
 
@@ -312,16 +321,21 @@ fn a_mark_of_a_later_format_gives_doubt() {
 fn a_directory_without_a_mark_has_the_mark_zero() {
     let (disk, last) = stopped(Stop::Clean);
     disk.remove("MARK").expect("it exists");
-    assert!(!open(&disk).expect("it is intact").is_in_doubt());
+    let store = open(&disk).expect("it is intact");
+    assert!(!store.is_in_doubt());
+    abandon(store);
     assert!(disk.flip(SEGMENT, last.start + 40, 0));
     assert!(open(&disk).expect("no record is known to be synced").is_in_doubt());
 }
 
 #[test]
-fn a_directory_without_a_log_is_empty() {
+fn a_lost_log_is_refused_unless_a_node_owns_the_directory() {
     let disk = garbled();
     drop(open(&disk));
     disk.remove(SEGMENT).expect("it exists");
+    assert!(matches!(open(&disk), Err(OpenError::MissingSegment { sequence: 1 })));
+
+    disk.install("NODE", b"n1\n");
     for _ in 0..2 {
         let store = open(&disk).expect("it is empty");
         assert!(!store.is_in_doubt() && count(&store) == 0);
@@ -338,10 +352,11 @@ fn a_program_without_marks_can_run_in_between() {
     drop(released);
     let store = open(&disk).expect("a stale mark is a lower bound");
     assert!(!store.is_in_doubt() && count(&store) == 3);
-    drop(store);
+    abandon(store);
 
     // The mark of a former log does not count.
     disk.remove(SEGMENT).expect("it exists");
+    disk.remove("NEWEST-1").expect("it exists");
     let mut other = config();
     other.seed = Some(8);
     write(&open_released(&disk, other), [record(10)]);
@@ -360,7 +375,7 @@ fn a_recovery_resets_mark_and_doubt_with_its_first_record() {
     assert!(!store.is_in_doubt());
     block_on(store.sync()).expect("the disk works");
     save(&store);
-    drop(store);
+    abandon(store);
     assert_refused(&disk);
 
     write(&ignoring(&disk), [record(10)]);

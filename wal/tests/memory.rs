@@ -48,7 +48,7 @@ fn opening_reads_less_than_a_hundredth_of_sealed_segments() {
     println!("{} segments: {bytes} of {len} bytes", sealed.len());
     assert!(16 <= sealed.len() && bytes * 100 < len, "{bytes} of {len}");
     assert_eq!(recovered.range, Index(1)..Index(17_001));
-    drop(wal);
+    wal.abandon();
 }
 
 #[test]

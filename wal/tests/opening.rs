@@ -58,7 +58,7 @@ fn a_complete_frame_in_a_wrong_position_is_damage() {
     let disk = Memory::new();
     let (wal, _) = Wal::open_on(disk.clone(), config()).expect("the disk is empty");
     ["one", "two", "three"].into_iter().for_each(|record| append(&wal, record));
-    drop(wal);
+    wal.abandon();
     let mut content = disk.content(FIRST).expect("the file exists");
     let behind = 64 + 3 * 32;
     content.resize(content.len().max(behind + 32), 0);
@@ -115,7 +115,7 @@ fn a_read_only_log_can_be_read() {
     let killed = Hooked::new(Memory::new());
     let (wal, _) = Wal::open_on(killed.clone(), config()).expect("the disk is empty");
     ["one", "two"].iter().for_each(|record| append(&wal, *record));
-    drop(wal);
+    wal.abandon();
     for disk in [disk, killed] {
         disk.each(At::Write, |_| Err(io::ErrorKind::PermissionDenied.into()));
         let (wal, recovered) = Wal::open_on(disk, config()).expect("it can be read");
@@ -269,7 +269,7 @@ fn random_bytes_after_a_torn_tail_certify_nothing() {
     // The power fails during a write. Its first sector is missing, and the others are there.
     drop(wal.append(vec![3; 2_000]).expect("the value is within its limits"));
     wal.flush().expect("there is room");
-    drop(wal);
+    wal.abandon();
     disk.crash_keeping_unsynced();
     assert!(disk.flip(THIRD, 64 + 24 + 16 + 24 + 5, 0));
     let (wal, recovered) = Wal::open_on(disk, config).expect("the tail is torn, not damaged");

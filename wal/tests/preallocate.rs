@@ -137,7 +137,7 @@ fn no_old_record_of_a_reused_file_reappears() {
         drop(wal.append(vec![255; 700]));
         disk.cut_power_after(seed % 4);
         _ = wal.sync();
-        drop(wal);
+        wal.abandon();
         disk.fail_no_more();
         disk.crash(seed);
         let config = with(Preallocate::Recycle { files: 2 });
@@ -157,11 +157,11 @@ fn a_killed_log_with_reused_files_is_undamaged() {
     let disk = Disk::new();
     let wal = recycled(&disk, 2);
     let expected = read_all(&wal);
-    drop(wal);
+    wal.abandon();
     let config = with(Preallocate::Recycle { files: 2 });
     let (wal, recovered) = Wal::open_on(disk.clone(), config).expect("it is undamaged");
     assert_eq!((read_all(&wal), recovered.cut), (expected.clone(), None));
-    drop(wal);
+    wal.abandon();
     // Without the option, the old frames look like a torn tail. Cutting them off loses nothing.
     let wal = open(&disk, &with(Preallocate::None));
     assert_eq!(read_all(&wal), expected);

@@ -50,7 +50,8 @@ fn earlier_files_are_tightened_but_not_those_of_the_operator() {
     fs::create_dir_all(directory.join("set-aside-1/part")).unwrap();
     fs::create_dir(directory.join("damaged-goods")).unwrap();
     let mut own = files(directory);
-    own.retain(|path| path.is_file());
+    // No release has made the empty file `NEWEST-1` with another mode.
+    own.retain(|path| path.is_file() && !path.ends_with("NEWEST-1"));
     let rare = ["set-aside-1/part/a", "set-aside-2.txt", "NODE.new", "cut-1-to-2.entries"];
     own.extend(rare.map(|name| directory.join(name)));
     let foreign = ["ca.pem", "notes.wal", "damaged-goods/a"].map(|name| directory.join(name));

@@ -157,7 +157,7 @@ proptest! {
         let disk = Memory::new();
         let (wal, _) = Wal::open_on(disk.clone(), config(false, true)).expect("the disk is empty");
         wal.append("one").and_then(|ack| ack.wait()).expect("memory has room");
-        drop(wal);
+        wal.abandon();
         let name = "00000000000000000001.wal";
         let mut content = disk.content(name).expect("the file exists");
         content.extend(tail);

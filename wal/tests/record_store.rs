@@ -46,6 +46,7 @@ fn a_store_replays_synced_records_with_their_indexes() {
         let index = store.index_of(WriteId(7));
         assert_eq!(store.read(index).expect("it is durable"), word(run * 100 + 7));
         assert_eq!(block_on(store.sync()).expect("nothing to do"), WriteId(20));
+        store.wal().clone().abandon();
         drop(store);
         disk.crash(run);
     }
@@ -75,6 +76,7 @@ fn a_store_keeps_records_while_the_disk_is_full() {
         assert!(is_full, "{room} bytes are too many for this test");
         disk.clear_capacity();
         assert_eq!(block_on(store.sync()).expect("there is room"), WriteId(60));
+        store.wal().clone().abandon();
         drop(store);
         disk.crash(room);
         let (store, _) = RecordStore::open_on(disk, config()).expect("the log opens");
@@ -141,6 +143,7 @@ fn a_store_removes_records_before_a_write() {
     }
     block_on(store.sync()).expect("the disk works");
     block_on(store.compact(WriteId(90))).expect("the disk works");
+    store.wal().clone().abandon();
     drop(store);
     let (store, _) = RecordStore::<Word, _>::open_on(disk, config()).expect("the log opens");
     let first = store.replay().next().expect("it is not empty").expect("it is undamaged");

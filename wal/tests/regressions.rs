@@ -7,7 +7,8 @@ use bytes::Bytes;
 use futures::executor::block_on;
 use quorate_core::Disk as _;
 use quorate_sim::{Disk, Op};
-use quorate_wal::{Batch, Index, OpenError, Recovery, Unsupported, Wal, WriteError};
+use quorate_wal::recovery::Unsupported;
+use quorate_wal::{Batch, Index, OpenError, Recovery, Wal, WriteError};
 
 use crate::small::{config, read_all};
 use crate::threads::PATIENCE;
@@ -63,7 +64,7 @@ fn a_folder_sync_without_room_fails_the_open() {
         let disk = Disk::new();
         let (wal, _) = Wal::open_on(disk.clone(), config()).expect("the disk is empty");
         wal.append("one").and_then(|ack| ack.wait()).expect("there is room");
-        drop(wal);
+        wal.abandon();
         disk.crash_losing_unsynced();
         disk.fail(Op::SyncDir, nth, io::ErrorKind::StorageFull);
         let mut expect = vec![Bytes::from("one")];
@@ -110,7 +111,7 @@ fn a_torn_tail_does_not_reappear_after_a_failed_repair() {
             let _ = wal.sync();
             let name = "00000000000000000001.wal";
             let mut content = disk.content(name).expect("the file exists");
-            drop(wal);
+            wal.abandon();
             // The first frame after the durable ones is damaged, and the others are there.
             let at = disk.durable_content(name).expect("the file exists").len();
             content[at] ^= 1;
@@ -127,7 +128,7 @@ fn a_torn_tail_does_not_reappear_after_a_failed_repair() {
                 expect.push(vec![9; 8].into());
             }
             wal.sync().expect("there is room");
-            drop(wal);
+            wal.abandon();
             disk.crash_losing_unsynced();
             let (wal, _) = Wal::open_on(disk, config.clone()).expect("a log opens after a crash");
             assert_eq!(read_all(&wal).len(), expect.len(), "closed {is_closed}, sync {nth}");
@@ -158,7 +159,7 @@ fn a_repair_on_a_full_disk_can_be_interrupted() {
                 }
                 disk.cut_power_after(1);
                 let _ = wal.sync();
-                drop(wal);
+                wal.abandon();
                 disk.crash(entropy);
                 disk.set_capacity(disk.used_bytes() + room);
                 disk.cut_power_after(changes);
@@ -175,7 +176,7 @@ fn a_repair_on_a_full_disk_can_be_interrupted() {
                 );
                 let names = disk.list().expect("the disk works");
                 assert!(!names.iter().any(|it| it.ends_with(".tmp")), "{room}: {names:?}");
-                drop(wal);
+                wal.abandon();
             }
         }
     }
@@ -258,7 +259,7 @@ fn truncation_is_durable_when_it_returns() {
     wal.sync().expect("there is room");
     drop(wal.write(Batch::new().truncate_prefix(Index(5))).expect("the index is within the log"));
     wal.truncate_prefix(Index(5)).expect("there is room");
-    drop(wal);
+    wal.abandon();
     disk.crash_losing_unsynced();
     let (wal, _) = Wal::open_on(disk, config()).expect("a log opens after a crash");
     assert_eq!(wal.first_index(), Index(5));
@@ -341,7 +342,7 @@ fn the_low_water_mark_may_move_far_beyond_the_end() {
     assert_eq!(ack.indexes().start, far);
     ack.wait().expect("there is room");
     assert_eq!(wal.read(far).expect("the disk works").as_deref(), Some(&b"far"[..]));
-    drop(wal);
+    wal.abandon();
     disk.crash_losing_unsynced();
     let (wal, _) = Wal::open_on(disk, config()).expect("a log opens after a crash");
     assert_eq!((wal.first_index(), read_all(&wal)), (far, vec![Bytes::from("far")]));

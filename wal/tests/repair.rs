@@ -7,7 +7,8 @@ use crate::small;
 use bytes::Bytes;
 use futures::executor::block_on;
 use quorate_core::{DecodeError, Disk as _, Storage as _, Wire};
-use quorate_wal::{Batch, Copied, Index, Memory, RecordStore, Recovery, Wal, copy, salvage};
+use quorate_wal::maintenance::Copied;
+use quorate_wal::{Batch, Index, Memory, RecordStore, Recovery, Wal, copy, salvage};
 
 use crate::small::config;
 
@@ -37,7 +38,7 @@ fn each_damage(disk: &Memory, step: usize, mut check: impl FnMut(&str, &Memory))
     }
 }
 
-type CopyLog = fn(&Memory, &Wal<Memory>) -> Result<Copied, quorate_wal::CopyError>;
+type CopyLog = fn(&Memory, &Wal<Memory>) -> Result<Copied, quorate_wal::maintenance::CopyError>;
 
 fn copied(copy: CopyLog, disk: &Memory) -> (Records, Copied, Memory) {
     let new = Memory::new();

@@ -9,9 +9,9 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_core::Disk as _;
 use quorate_sim::{Disk, Op};
+use quorate_wal::snapshot::{InstallError, Keep};
 use quorate_wal::{
-    Batch, Config, Index, InstallError, Keep, Preallocate, Retention, SnapshotConfig, Snapshots,
-    Wal, WriteError,
+    Batch, Config, Index, Preallocate, Retention, SnapshotConfig, Snapshots, Wal, WriteError,
 };
 
 use crate::small::{config, read_all};
@@ -72,7 +72,7 @@ fn the_newest_records_are_kept() {
         assert_eq!(mark, Index(expect), "{count}");
         assert_eq!(segments(&disk)[0].0, expect, "earlier segments are freed");
         assert_eq!(wal.retain(&records(count), 0).expect("nothing to do"), mark);
-        drop(wal);
+        wal.abandon();
         disk.crash_losing_unsynced();
         assert_eq!(open(&disk).first_index(), mark);
     }
@@ -107,7 +107,7 @@ fn no_segment_is_removed_before_its_age() {
     let disk = Disk::new();
     let mut wal = open(&disk);
     let reopen = |wal: Wal<Disk>| {
-        drop(wal);
+        wal.abandon();
         disk.crash_losing_unsynced();
         open(&disk)
     };
@@ -230,7 +230,7 @@ fn a_suffix_that_was_rewritten_stays() {
     append(&wal, 3);
     for is_reopened in [false, true] {
         if is_reopened {
-            drop(wal);
+            wal.abandon();
             wal = open(&disk);
         }
         let before = read_all(&wal);
@@ -278,7 +278,7 @@ fn a_mark_is_durable_before_a_segment_goes() {
             append(&wal, 20);
             disk.cut_power_after(changes);
             let mark = wal.retain(&records(4), 0);
-            drop(wal);
+            wal.abandon();
             disk.fail_no_more();
             disk.crash(entropy);
             let wal = open(&disk);
@@ -435,7 +435,7 @@ proptest! {
                 Step::Release => hold = None,
                 Step::Reopen => {
                     hold = None;
-                    drop(wal);
+                    wal.abandon();
                     disk.crash_losing_unsynced();
                     let mut config: Config = config();
                     config.verify_sealed = later_ms % 2 == 0;
@@ -464,7 +464,7 @@ fn a_wrong_time_can_be_corrected() {
     wal.observe_wall(now * 1_000);
     append(&wal, 100);
     wal.sync().expect("there is room");
-    drop(wal);
+    wal.abandon();
     let wal = open(&disk);
     append(&wal, 100);
     wal.sync().expect("there is room");

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::Disk as _;
+use quorate_wal::recovery::{Lost, Why};
 use quorate_wal::{
-    Batch, Config, Index, Lost, Memory, OpenError, ReadError, Recovered, Recovery, RestoreError,
-    TailError, Visible, Wal, Why, WriteError,
+    Batch, Config, Index, Memory, OpenError, ReadError, Recovered, Recovery, RestoreError,
+    TailError, Visible, Wal, WriteError,
 };
 
 use crate::small::{config, read_all};
@@ -97,7 +98,7 @@ fn a_damaged_payload_is_reported_and_restored_in_place() {
         assert!(read_each(&wal).values().all(Result::is_ok));
         wal.verify().expect("all records are restored");
         wal.append("more").and_then(|ack| ack.wait()).expect("nothing else is damaged");
-        drop(wal);
+        wal.abandon();
         let (wal, _) = Wal::open_on(copy.fork(), config()).expect("it is undamaged again");
         assert_eq!(wal.next_index(), Index(32));
     }
@@ -287,7 +288,7 @@ fn an_undamaged_or_torn_log_opens_as_without_salvage() {
     let (wal, recovered) = open(&disk);
     assert!(recovered.damaged.is_empty() && recovered.read_only.is_none());
     wal.append("torn").and_then(|ack| ack.wait()).expect("memory has room");
-    drop(wal);
+    wal.abandon();
     let name = names(&disk).pop().expect("it is not empty");
     let len = disk.content(&name).expect("the file exists").len();
     damage(&disk, &name, len as u64 - 9);
@@ -303,7 +304,7 @@ fn no_certified_record_is_cut_off_with_the_tail() {
     for byte in 1..=4 {
         wal.append(vec![byte; 40]).and_then(|ack| ack.wait()).expect("memory has room");
     }
-    drop(wal);
+    wal.abandon();
     let name = "00000000000000000001.wal";
     damage(&disk, name, 64 + 2 * 64 + 10);
     damage(&disk, name, 64 + 3 * 64 + 30);
@@ -328,7 +329,7 @@ fn a_record_can_be_restored_after_an_interrupted_removal() {
     assert!(recovered.read_only.is_none() && recovered.damaged.len() == 1, "{recovered:?}");
     assert!(!names(&disk).contains(&"00000000000000000001.wal".to_owned()));
     wal.restore(Index(index), &record(index)).expect("these are the original bytes");
-    drop(wal);
+    wal.abandon();
     Wal::open_on(disk, config()).expect("it is restored");
 }
 
@@ -338,7 +339,7 @@ fn a_torn_tail_is_cut_off_only_if_no_head_is_damaged() {
         let disk = log();
         let (wal, _) = Wal::open_on(disk.clone(), config()).expect("nothing is damaged yet");
         wal.append("torn").and_then(|ack| ack.wait()).expect("memory has room");
-        drop(wal);
+        wal.abandon();
         let (name, _, offset, _) = frames(&disk).swap_remove(2);
         let last = names(&disk).pop().expect("it is not empty");
         let len = disk.content(&last).expect("the file exists").len();
@@ -366,7 +367,7 @@ fn frames_in_the_payload_of_a_damaged_head_are_not_records() {
     // The log contains a copy of its own frames, as a backup would.
     append(frame);
     append("last".into());
-    drop(wal);
+    wal.abandon();
     // The damage is after the old record, in the truncation and the new record.
     damage(&disk, "00000000000000000001.wal", 64 + 3 * 32 + 10);
     let (wal, recovered) = open(&disk);
@@ -382,6 +383,7 @@ fn without_next() -> (Memory, String) {
     wal.close().expect("memory has room");
     let names = names(&disk);
     disk.remove(&names[names.len() - 1]).expect("the file exists");
+    disk.remove(&format!("NEWEST-{}", names.len())).expect("the roll has renamed it");
     (disk, names[names.len() - 2].clone())
 }
 

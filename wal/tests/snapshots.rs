@@ -4,11 +4,12 @@ use std::io::{self, Read as _, Write as _};
 
 use quorate_core::Disk as _;
 use quorate_sim::{Disk, Op};
-use quorate_wal::{
-    Directory, Index, InstallError, Keep, Memory, OpenSnapshotsError, SnapshotConfig,
-    SnapshotReadError, SnapshotReader, SnapshotWhy, SnapshotWriteError, Snapshots, Unsupported,
-    Wal,
+use quorate_wal::recovery::Unsupported;
+use quorate_wal::snapshot::{
+    InstallError, Keep, OpenSnapshotsError, SnapshotReadError, SnapshotReader, SnapshotWhy,
+    SnapshotWriteError,
 };
+use quorate_wal::{Directory, Index, Memory, SnapshotConfig, Snapshots, Wal};
 
 use crate::small::{config, read_all};
 
@@ -287,7 +288,8 @@ fn the_power_goes_at_any_step() {
             snapshots.install(Index(10)).expect("there is room");
             disk.cut_power_after(changes);
             let outcome = replace(&snapshots);
-            drop((wal, snapshots));
+            wal.abandon();
+            drop(snapshots);
             disk.fail_no_more();
             disk.crash(entropy);
             let (wal, snapshots) = open(&disk, 0);
@@ -324,13 +326,15 @@ fn a_kill_followed_by_a_power_cut_loses_no_snapshot() {
         write(&snapshots, 10, b"old").expect("there is room");
         disk.cut_power_after(changes);
         let _ = write(&snapshots, 20, b"new");
-        drop((wal, snapshots));
+        wal.abandon();
+        drop(snapshots);
         // The process has ended, but its written data is still in memory.
         disk.fail_no_more();
         let (wal, snapshots) = open(0);
         let index = snapshots.newest().expect("it can be read").reader.expect("a snapshot").index();
         snapshots.install(index).expect("it is listed");
-        drop((wal, snapshots));
+        wal.abandon();
+        drop(snapshots);
         log.crash_losing_unsynced();
         disk.crash_losing_unsynced();
         let (_wal, snapshots) = open(0);
@@ -386,7 +390,8 @@ fn an_unfinished_snapshot_is_removed() {
     disk.fail(Op::Remove, 1, io::ErrorKind::Other);
     drop(writer);
     assert!(disk.content(&unfinished).is_some());
-    drop((wal, snapshots));
+    wal.abandon();
+    drop(snapshots);
     // Files with other names are ignored.
     for stranger in ["1.snapshot", "notes.snapshot.tmp"] {
         disk.install(stranger, b"mine");
@@ -413,7 +418,8 @@ fn after_a_failed_sync_the_new_snapshot_is_not_used() {
                 let more = write(&snapshots, 30, b"more");
                 assert!(matches!(more, Err(SnapshotWriteError::Failed)), "{more:?}");
             }
-            drop((wal, snapshots));
+            wal.abandon();
+            drop(snapshots);
             if reopened {
                 // Without a restart of the system, readers see data that is not on the disk.
                 let (_wal, snapshots) = open(&disk, 30);

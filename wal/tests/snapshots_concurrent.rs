@@ -4,7 +4,8 @@ use std::io;
 
 use quorate_core::Disk as _;
 use quorate_sim::{Disk, Op};
-use quorate_wal::{Batch, Index, Memory, SnapshotConfig, SnapshotWhy, Snapshots, Wal, WriteError};
+use quorate_wal::snapshot::SnapshotWhy;
+use quorate_wal::{Batch, Index, Memory, SnapshotConfig, Snapshots, Wal, WriteError};
 
 use crate::hooked::{At, Hooked};
 use crate::small::{config, read_all};
@@ -35,7 +36,8 @@ fn a_crash_leaves_no_snapshot_ahead_of_its_log() {
     let (wal, snapshots) = open(&disk);
     (0..10).for_each(|_| drop(wal.append("a record").expect("a valid length")));
     take(&snapshots, 10);
-    drop((wal, snapshots));
+    wal.abandon();
+    drop(snapshots);
     disk.crash_losing_unsynced();
     let (wal, snapshots) = open(&disk);
     let newest = snapshots.newest().expect("the disk works");
@@ -175,7 +177,8 @@ fn a_snapshot_is_not_ahead_of_records_that_replace_others() {
     let batch = Batch::new().truncate_suffix(Index(5)).append("new");
     drop(wal.write(batch).expect("the index is within the log"));
     snapshots.create(Index(5), b"").and_then(|it| it.finish()).expect("there is room");
-    drop((wal, snapshots));
+    wal.abandon();
+    drop(snapshots);
     disk.crash_losing_unsynced();
     let (wal, _) = Wal::open_on(disk, config()).expect("a log opens after a power cut");
     assert_eq!(read_all(&wal)[4], "new", "the record that the snapshot contains");

@@ -37,7 +37,7 @@ fn groups(batches: impl IntoIterator<Item = Batch>) -> Groups {
         wal.write(batch).and_then(|ack| ack.wait()).expect("memory has room");
         views.push(read_all(&wal));
     }
-    drop(wal);
+    wal.abandon();
     let after = disk.content(NAME).expect("the file exists");
     Groups { disk, before, after, views }
 }
@@ -76,7 +76,7 @@ fn open_each(groups: &Groups) -> (usize, Vec<usize>) {
         counts[view.unwrap_or_else(|| panic!("state {state}: {} records", found.len()))] += 1;
         // No part of the removed tail may reappear after a shorter group.
         wal.append("more").and_then(|ack| ack.wait()).expect("memory has room");
-        drop(wal);
+        wal.abandon();
         let (wal, recovered) = Wal::open_on(copy, unsynced()).expect("the tail was repaired");
         let again = read_all(&wal);
         assert!(recovered.cut.is_none() && again[..found.len()] == found, "state {state}");

@@ -121,7 +121,7 @@ fn recovered_records_are_synced_before_they_are_returned() {
         if let Some(record) = record {
             wal.append(record).and_then(|ack| ack.wait()).expect("memory has room");
         }
-        drop(wal);
+        wal.abandon();
         let before = disk.count(At::Sync);
         let (wal, _) = Wal::open_on(disk.clone(), config(Preallocate::None))
             .expect("a log opens after a kill");

@@ -139,7 +139,7 @@ proptest! {
                     followers[0].take(usize::MAX);
                     let durable = std::mem::take(&mut followers[0].records);
                     drop(followers);
-                    drop(wal);
+                    wal.abandon();
                     disk.crash(entropy);
                     wal = open(&disk);
                     let live = live(&wal);

@@ -42,6 +42,8 @@ fn log(path: &Path, is_closed: bool) {
     }
     if is_closed {
         wal.close().expect("the disk works");
+    } else {
+        wal.abandon();
     }
 }
 
@@ -76,6 +78,7 @@ fn a_missing_end_before_the_mark_is_listed_as_lost() {
     });
     block_on(store.save_mark()).unwrap();
     drop(writer);
+    store.wal().clone().abandon();
     drop(store);
     assert_eq!(tool(&["verify", path]).status.code(), Some(0));
 

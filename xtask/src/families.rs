@@ -18,8 +18,8 @@ impl Family {
         let readme = fs::read_to_string(root.join(&path));
         let readme = readme.map_err(|error| format!("{path}: {error}"))?;
 
-        // That README opens with a saga, which needs a feature. `outside` runs it by itself.
-        let skipped = usize::from(self.directory == "transactions");
+        // These open with a program that needs tokio. `outside` runs it by itself.
+        let skipped = usize::from(matches!(self.directory, "consensus" | "transactions"));
         let mut programs = Vec::new();
         for block in readme.split("```rust").skip(1 + skipped).take(self.program_count) {
             let lines = block.lines().skip(1).take_while(|line| *line != "```");

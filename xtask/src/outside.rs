@@ -106,6 +106,7 @@ impl Outside {
         self.within("rooms").run_readme(&root.join("crates/shards"))?;
         self.within("orders").run_replication(root)?;
         self.within("carts").run_host(root)?;
+        self.within("sums").run_raft(root)?;
         self.within("flights").run_saga(root)?;
         self.within("trips").run_postgres(root)?;
         self.within("billing").run_bucket(root)
@@ -159,6 +160,11 @@ impl Outside {
             }
         }
         Ok(())
+    }
+
+    fn run_raft(&self, root: &Path) -> Result<(), String> {
+        self.create(&root.join("consensus/README.md"))?;
+        self.run_twice(|_| String::new())
     }
 
     fn run_saga(&self, root: &Path) -> Result<(), String> {

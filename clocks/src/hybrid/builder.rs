@@ -133,7 +133,8 @@ impl<S> HybridClockBuilder<S> {
     }
 
     /// Sets how far issued stamps may be ahead of the local wall clock, for example after the wall
-    /// clock was set back. Must be at least `max_ahead`. Default: no limit.
+    /// clock was set back. Must be at least `max_ahead`. Default: a minute, or `max_ahead` if that
+    /// is longer. `Duration::MAX` means no limit, for a clock whose stamps no peer checks.
     pub const fn max_lead(mut self, max_lead: Duration) -> Self {
         self.max_lead = Some(max_lead);
         self
@@ -198,10 +199,11 @@ impl<S> HybridClockBuilder<S> {
             return Err(BuildError::JumpsTooFar { window, max_skew, max_ahead });
         }
 
+        let default_lead = max_ahead.max(Duration::from_millis(Rule::DEFAULT.max_lead_millis));
         let waits = self.restart == Some(Restart::Wait);
         Ok(Rule {
             max_ahead_millis: millis(max_ahead),
-            max_lead_millis: self.max_lead.map_or(u64::MAX, millis),
+            max_lead_millis: millis(self.max_lead.unwrap_or(default_lead)),
             window_millis: millis(window),
             waits_for: if waits { self.start() } else { Timestamp::MIN },
         })

@@ -4,9 +4,10 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use goldenscript::ArgumentConsumer;
+use quorate_clocks::lamport::LamportTime;
 use quorate_clocks::{
-    CommitWait, HybridClock, LamportClock, LamportTime, ManualSource, ObserveError, Restart,
-    TickError, Timestamp, Wait, Wall,
+    CommitWait, HybridClock, LamportClock, ManualSource, ObserveError, Restart, TickError,
+    Timestamp, Wait, Wall,
 };
 use quorate_core::TimeSource as _;
 

@@ -1,10 +1,8 @@
 //! Commands for scripts about versioned values.
 
 use goldenscript::ArgumentConsumer;
-use quorate_clocks::{
-    Compacted, ReadError, Revision, RevisionEntry, RevisionStore, Timestamp, VersionedStore,
-    WriteTooOld,
-};
+use quorate_clocks::versions::{Compacted, ReadError, RevisionEntry, WriteTooOld};
+use quorate_clocks::{Revision, RevisionStore, Timestamp, VersionedStore};
 
 use super::{Interpreter, Output, next, unknown};
 

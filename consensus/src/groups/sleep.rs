@@ -8,7 +8,7 @@ use crate::LogId;
 
 impl Groups {
     /// Handles a beat of the start `start` of `node`.
-    pub(super) fn handle_beat(&mut self, node: u32, start: u64) {
+    pub(super) fn handle_heartbeat(&mut self, node: u32, start: u64) {
         if self.links.nodes.entry(node).or_default().start != Some(start) {
             // Followers must see the last beat of the former start, so they wake first.
             self.wake_for(node);

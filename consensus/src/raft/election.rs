@@ -149,9 +149,9 @@ impl Raft {
                 let is_pre_vote = *kind == VoteKind::PreVote;
                 self.send(from, Body::Vote { is_pre_vote, granted: false });
             }
-            Body::Append { .. } | Body::Beat { .. } | Body::Install { .. } => {
+            Body::Append { .. } | Body::Heartbeat { .. } | Body::Install { .. } => {
                 // A deposed leader. Only the term of this reply matters.
-                self.send(from, Body::BeatReply { round: 0, received: Index::ZERO });
+                self.send(from, Body::HeartbeatReply { round: 0, received: Index::ZERO });
             }
             // Other stale messages need no answer.
             _ => self.stats.ignored_stale += 1,
@@ -224,7 +224,7 @@ impl Raft {
     /// Returns when this node was restarted, or `None` in its first run. It may have confirmed the
     /// lease of a leader before the restart.
     fn restarted_at(&self) -> Option<Instant> {
-        let is_restarted = self.hard_state.incarnation > 1;
+        let is_restarted = self.hard_state.generation > 1;
         is_restarted.then_some(self.started_at)
     }
 

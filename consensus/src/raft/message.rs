@@ -24,15 +24,15 @@ use crate::{Entry, Index, LogId, Term};
 /// kind                  body                                            flag 1        flag 2
 ///    1  VoteRequest     last index, last term                           pre-vote      forced
 ///    2  Vote            nothing                                         pre-vote      granted
-///    3  Beat            round, commit index, match index, echo, confirmed
-///    4  BeatReply       round, received index
+///    3  Heartbeat       round, commit index, match index, echo, confirmed
+///    4  HeartbeatReply  round, received index
 ///    5  Append          round, previous index, previous term, commit index, count u32, entries
 ///    6  AppendReply     round, matched index; or
 ///                       round, previous index, hint index, hint term                  rejected
 ///    7  Install         offset, meta, length u32, bytes                 end
 ///    8  InstallReply    last index, last term, next offset
-///    9  ReadRequest     incarnation, counter
-///   10  ReadReply       incarnation, counter, index (0 if refused)                    refused
+///    9  ReadRequest     generation, counter
+///   10  ReadReply       generation, counter, index (0 if refused)                    refused
 ///   11  TimeoutNow      nothing
 ///   12  LogLost         from
 ///   13  Refill          to
@@ -57,7 +57,7 @@ pub struct Message {
 /// The content of a [`Message`].
 ///
 /// ```text
-/// candidate  VoteRequest ---->  Vote          leader  Beat ----------->  BeatReply
+/// candidate  VoteRequest ---->  Vote          leader  Heartbeat ------>  HeartbeatReply
 /// leader     Append --------->  AppendReply   leader  Install -------->  InstallReply, AppendReply
 /// follower   ReadRequest ---->  ReadReply     leader  TimeoutNow ----->  VoteRequest, forced
 /// follower   LogLost -------->  Refill
@@ -86,7 +86,7 @@ pub enum Body {
     /// The heartbeat of a leader. It begins a round: the leader wants to know whether a quorum
     /// still follows it.
     #[doc(alias = "heartbeat")]
-    Beat {
+    Heartbeat {
         /// The number of the round. A leader counts its rounds from 1 in each term.
         round: u64,
         /// The commit index of the leader.
@@ -101,8 +101,8 @@ pub enum Body {
         /// The newest round that a quorum has answered.
         confirmed: u64,
     },
-    /// Answers a [`Beat`](Self::Beat).
-    BeatReply {
+    /// Answers a [`Heartbeat`](Self::Heartbeat).
+    HeartbeatReply {
         /// The round of the beat.
         round: u64,
         /// The last index received from this leader, durable or not. If it is less than what the
@@ -214,7 +214,7 @@ pub enum VoteKind {
 #[expect(clippy::exhaustive_structs, reason = "the fields are those of the message")]
 pub struct ReadRequest {
     /// The number of times that the follower was started.
-    pub incarnation: u64,
+    pub generation: u64,
     /// The number of the request since then.
     pub counter: u64,
 }
@@ -249,8 +249,8 @@ impl Body {
         match self {
             Self::VoteRequest { .. } => "VoteRequest",
             Self::Vote { .. } => "Vote",
-            Self::Beat { .. } => "Beat",
-            Self::BeatReply { .. } => "BeatReply",
+            Self::Heartbeat { .. } => "Heartbeat",
+            Self::HeartbeatReply { .. } => "HeartbeatReply",
             Self::Append { .. } => "Append",
             Self::AppendReply { .. } => "AppendReply",
             Self::Install { .. } => "Install",
@@ -283,11 +283,13 @@ impl fmt::Display for Body {
             Self::Vote { is_pre_vote, granted } => {
                 write!(f, " granted={granted}{}", if *is_pre_vote { " pre-vote" } else { "" })
             }
-            Self::Beat { round, commit_index, match_index, echo, confirmed } => {
+            Self::Heartbeat { round, commit_index, match_index, echo, confirmed } => {
                 write!(f, " round={round} commit={commit_index} match={match_index}")?;
                 write!(f, " echo={echo} confirmed={confirmed}")
             }
-            Self::BeatReply { round, received } => write!(f, " round={round} received={received}"),
+            Self::HeartbeatReply { round, received } => {
+                write!(f, " round={round} received={received}")
+            }
             Self::Append { round, previous, commit_index, entries } => {
                 write!(f, " round={round} previous={previous} commit={commit_index} ")?;
                 write_entries(entries, f)
@@ -328,7 +330,7 @@ impl fmt::Display for Body {
 
 impl fmt::Display for ReadRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.incarnation, self.counter)
+        write!(f, "{}.{}", self.generation, self.counter)
     }
 }
 

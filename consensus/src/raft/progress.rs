@@ -256,7 +256,7 @@ impl Progress {
 
     /// Handles a reply to `round`, whose sender has the entries up to `received`. Returns whether
     /// the round was an unanswered heartbeat.
-    pub(super) fn handle_beat_reply(
+    pub(super) fn handle_heartbeat_reply(
         &mut self,
         config: &Config,
         now: Instant,
@@ -272,7 +272,7 @@ impl Progress {
         }
         let Some(beat) = answered else { return false };
         let round_trip = now.saturating_duration_since(beat.sent_at);
-        self.window.handle_beat_reply(config, round_trip, beat.inflight_bytes);
+        self.window.handle_heartbeat_reply(config, round_trip, beat.inflight_bytes);
         if self.shows_loss(beat, received) {
             self.probe_after(received);
         } else if let Mode::Snapshot(sending) = &self.mode {
@@ -322,7 +322,7 @@ impl Progress {
         self.heard_at = now;
     }
 
-    /// Returns whether the follower had received less than was sent before `beat`, so that an
+    /// Returns whether the follower had received less than was sent before `heartbeat`, so that an
     /// append was lost.
     fn shows_loss(&self, beat: SentBeat, received: Index) -> bool {
         // A follower forgets `received` when a stalled link makes it campaign. An idle follower may

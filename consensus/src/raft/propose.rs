@@ -9,7 +9,7 @@ use thiserror::Error;
 use super::transfer::Transfer;
 use super::{Raft, State, leader_hint};
 use crate::entry::ENTRY_COST_BYTES;
-use crate::{Entry, Index, Payload};
+use crate::{Entry, Index, LogId, Payload};
 
 /// Why a proposal was rejected. It is not in the log, so it is safe to propose it again.
 #[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
@@ -58,22 +58,21 @@ impl Certainty for ProposeError {
 }
 
 impl Raft {
-    /// Appends `data` to the log, and returns its index. Its term is the current one,
-    /// [`status().term`](super::Status::term).
+    /// Appends `data` to the log, and returns the id of its entry.
     ///
     /// The entry that is [delivered](super::Delivery::Committed) at this index decides the outcome.
-    /// If it has the same term, the proposal is committed; otherwise, it never will be.
+    /// If it has the same id, the proposal is committed; otherwise, it never will be.
     /// [`Proposals`](crate::Proposals) keeps track of this. Proposals that are made before the
     /// driver takes the next output share one write, and one append for each follower.
     ///
     /// # Errors
     ///
     /// [`ProposeError`] if the proposal is not possible. Nothing is then changed.
-    pub fn propose(&mut self, now: Instant, data: Bytes) -> Result<Index, ProposeError> {
+    pub fn propose(&mut self, now: Instant, data: Bytes) -> Result<LogId, ProposeError> {
         self.observe(now);
         self.check_proposal(data.len(), ENTRY_COST_BYTES + data.len())?;
         self.append(Payload::Data(data));
-        Ok(self.log.last_index())
+        Ok(self.log.last())
     }
 
     /// Appends all of `data` to the log, or nothing, and returns the indexes. See

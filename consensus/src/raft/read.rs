@@ -226,8 +226,8 @@ impl Raft {
         let at = self.now;
         self.reads.batch =
             Some(ReadBatch { confirmation: Confirmation::Leader { first, counter, at }, reads });
-        let incarnation = self.hard_state.incarnation;
-        self.send(leader, Body::ReadRequest(ReadRequest { incarnation, counter }));
+        let generation = self.hard_state.generation;
+        self.send(leader, Body::ReadRequest(ReadRequest { generation, counter }));
     }
 
     /// Repeats the request to the leader if it was not answered within a heartbeat interval, or if
@@ -258,7 +258,7 @@ impl Raft {
     }
 
     pub(super) fn handle_read_reply(&mut self, request: ReadRequest, index: Option<Index>) {
-        let is_own = request.incarnation == self.hard_state.incarnation;
+        let is_own = request.generation == self.hard_state.generation;
         let batch = self.reads.batch.take_if(|batch| match batch.confirmation {
             // On a slow link, each request is repeated before its reply arrives. A refusal counts
             // only for the last request, because that may have gone to a new leader.

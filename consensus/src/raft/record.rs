@@ -25,7 +25,7 @@ use crate::{Entry, Index, LogId, Membership, Term};
 ///     12      .  body     u64 each, except where noted
 ///
 /// kind              number       flags           body
-///    1  hard state  term         1 = has vote    vote or 0, incarnation
+///    1  hard state  term         1 = has vote    vote or 0, generation
 ///                                2 = log lost
 ///    2  entries     first index                  count u32, not 0, entries
 ///    3  compact     first index                  nothing
@@ -75,7 +75,7 @@ pub struct HardState {
     /// The candidate that this node voted for in `term`, if any.
     pub vote: Option<NodeId>,
     /// The number of times that the node was started.
-    pub incarnation: u64,
+    pub generation: u64,
     /// Whether acknowledged entries were lost, and not all are restored. The node must not vote.
     pub is_log_lost: bool,
 }
@@ -153,9 +153,9 @@ impl Wire for Record {
         out.put_u16_le(flags);
         out.put_u64_le(number);
         match self {
-            Self::HardState(HardState { vote, incarnation, .. }) => {
+            Self::HardState(HardState { vote, generation, .. }) => {
                 out.put_u64_le(vote.map_or(0, |vote| vote.0));
-                out.put_u64_le(*incarnation);
+                out.put_u64_le(*generation);
             }
             Self::Entries(entries) => {
                 out.reserve(encoded_bytes(entries));
@@ -190,11 +190,11 @@ impl Wire for Record {
         match kind {
             HARD_STATE => {
                 let vote = input.try_get_u64_le()?;
-                let incarnation = input.try_get_u64_le()?;
+                let generation = input.try_get_u64_le()?;
                 let vote = (flags & 1 != 0).then_some(NodeId(vote));
                 let term = Term(number);
                 let is_log_lost = flags & 2 != 0;
-                Ok(Self::HardState(HardState { term, vote, incarnation, is_log_lost }))
+                Ok(Self::HardState(HardState { term, vote, generation, is_log_lost }))
             }
             SNAPSHOT => {
                 let meta = SnapshotMeta::decode(input)?;

@@ -145,8 +145,8 @@ impl Raft {
         let mut raft = Self::found(config, membership, seed, now)?;
         let vote = Some(raft.config.id);
         // Peers must not take answers to an earlier run for answers to this one.
-        let incarnation = raft.random.next_u64() >> 1;
-        raft.set_hard_state(HardState { term, vote, incarnation, is_log_lost: true });
+        let generation = raft.random.next_u64() >> 1;
+        raft.set_hard_state(HardState { term, vote, generation, is_log_lost: true });
         raft.outputs.event(Event::LogLost { from: Index(1) });
         Ok(raft)
     }
@@ -284,8 +284,8 @@ impl Raft {
 
     /// Persists the number of this run.
     fn begin(&mut self) {
-        let incarnation = self.hard_state.incarnation.saturating_add(1);
-        self.set_hard_state(HardState { incarnation, ..self.hard_state });
+        let generation = self.hard_state.generation.saturating_add(1);
+        self.set_hard_state(HardState { generation, ..self.hard_state });
         if self.hard_state.is_log_lost {
             let from = self.log.last_index().next();
             self.outputs.event(Event::LogLost { from });

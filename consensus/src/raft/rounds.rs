@@ -100,7 +100,7 @@ impl Freshness {
     }
 
     /// Handles a beat that is answered `now`.
-    pub(super) fn handle_beat(
+    pub(super) fn handle_heartbeat(
         &mut self,
         now: Instant,
         round: u64,

@@ -104,7 +104,7 @@ impl LogSystem for Numbers {
     fn propose(&self, node: &mut Node<Self>, value: u64) -> Option<u64> {
         let now = node.now();
         let value = Bytes::copy_from_slice(&value.to_be_bytes());
-        node.core.propose(now, value).ok().map(|index| index.0)
+        node.core.propose(now, value).ok().map(|id| id.index.0)
     }
 
     fn role(&self, node: &Node<Self>) -> replicated_log::Role {

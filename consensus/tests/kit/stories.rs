@@ -2,8 +2,6 @@
 
 use std::fmt::Write as _;
 
-use crate::simulation::raft::held;
-
 #[path = "../../../examples/consensus/script/change.rs"]
 mod change;
 #[path = "../../../examples/consensus/script/node.rs"]

@@ -6,14 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_consensus::raft::{
     Answer, Appended, Body, Change, Config, Delivery, Message, Output, Query, Raft, ReadPolicy,
-    ReadRequest, Record, SnapshotMeta, VoteKind,
+    ReadRequest, Record, SnapshotMeta, StoredLog, VoteKind,
 };
 use quorate_consensus::{
     Entry, Index, Instant, LogId, Membership, NodeId, Payload, Protocol as _, Term, WriteId,
 };
 use quorate_core::{FetchId, SplitMix64};
-
-use crate::simulation::raft::held::Held;
 
 /// A node whose peers send random messages.
 struct Victim {
@@ -124,7 +122,7 @@ impl Victim {
         let answer = match self.random.below(6) {
             0 => Answer::Unavailable,
             1 => Answer::Gone,
-            _ => Held::near(&self.records, &query).answer(query),
+            _ => StoredLog::answer_from(&self.records, &query),
         };
         self.raft.handle_fetched(self.now, fetch, answer);
     }
@@ -177,14 +175,14 @@ impl Victim {
                 Body::VoteRequest { last: self.log_id(term), kind: kinds[self.below(3)] }
             }
             1 | 2 => Body::Vote { is_pre_vote: self.coin(), granted: self.random.below(4) != 0 },
-            3 => Body::Beat {
+            3 => Body::Heartbeat {
                 round: self.number(),
                 commit_index: Index(self.number()),
                 match_index: Index(self.number()),
                 echo: self.number(),
                 confirmed: self.number(),
             },
-            4 => Body::BeatReply { round: self.number(), received: Index(self.number()) },
+            4 => Body::HeartbeatReply { round: self.number(), received: Index(self.number()) },
             5..=7 => self.append(term),
             8 | 9 => self.install(term),
             10 => Body::InstallReply { last: self.log_id(term), next_offset: self.number() },
@@ -222,7 +220,7 @@ impl Victim {
     }
 
     fn request(&mut self) -> ReadRequest {
-        ReadRequest { incarnation: self.random.below(2), counter: self.number() }
+        ReadRequest { generation: self.random.below(2), counter: self.number() }
     }
 
     fn install(&mut self, term: u64) -> Body {

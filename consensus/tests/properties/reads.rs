@@ -74,7 +74,7 @@ impl Cluster {
 /// Returns the reply of a follower that has the log up to `held`.
 fn answer(body: Body, held: Index) -> Option<Body> {
     match body {
-        Body::Beat { round, .. } => Some(Body::BeatReply { round, received: held }),
+        Body::Heartbeat { round, .. } => Some(Body::HeartbeatReply { round, received: held }),
         Body::Append { round, previous, entries, .. } if previous.index <= held => {
             let last = entries.last().map_or(previous.index, |last| last.index);
             Some(Body::AppendReply { round, result: Appended::Matched(last) })

@@ -3,8 +3,6 @@
 mod application;
 pub(crate) mod bridges;
 mod clients;
-#[path = "../../../examples/shared/held.rs"]
-pub(crate) mod held;
 pub(crate) mod hunts;
 mod laws;
 pub(crate) mod zones;
@@ -17,9 +15,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::raft::{
     Answer, Change, Config, Delivery, Event, Members, Message, Query, Raft, ReadPolicy, Record,
-    Recovered, Role,
+    Recovered, Role, StoredLog,
 };
-use quorate_consensus::{Index, LogId, Membership, NodeId};
+use quorate_consensus::{Index, Membership, NodeId};
 use quorate_core::{SplitMix64, Storage, Wire as _};
 use quorate_sim::check::Linearizable;
 use quorate_sim::{
@@ -29,7 +27,6 @@ use quorate_sim::{
 
 use self::application::Application;
 use self::clients::OneLog;
-use self::held::Held;
 pub(crate) use self::laws::RaftLaws;
 
 /// Three to five nodes under all faults, with limits that depend on the seed.
@@ -169,7 +166,7 @@ pub(crate) trait RaftStorage:
 
 impl RaftStorage for Records<Raft> {
     fn open(boot: &Boot<'_, Raft>) -> Result<Self, String> {
-        Ok(boot.records(|records, query| Held::near(records, &query).answer(query)))
+        Ok(boot.records(|records, query| StoredLog::answer_from(records, &query)))
     }
 }
 
@@ -235,10 +232,11 @@ impl<S: RaftStorage> Cluster<S> {
         if self.power != Power::Good || boot.id() != boot.ids()[0] || random.below(3) != 0 {
             return None;
         }
-        let entries = Held::of(records).entries;
+        let log = StoredLog::from_iter(records);
+        let mut entries = log.entries();
         let at = usize::try_from(random.below(entries.len().max(1) as u64))
             .expect("the number is small");
-        entries.get(at).map(|entry| entry.index)
+        entries.nth(at).map(|entry| entry.index)
     }
 
     /// Returns whether commits need both zones. They never do where writes must continue although
@@ -382,8 +380,7 @@ impl<S: RaftStorage> System for Cluster<S> {
             application::begin_snapshot(node);
         }
         let started = match operation {
-            Operation::Propose(value) => node.core.propose(now, value.clone()).ok().map(|index| {
-                let at = LogId { term: node.core.status().term, index };
+            Operation::Propose(value) => node.core.propose(now, value.clone()).ok().map(|at| {
                 node.application.wait_for(at, id);
             }),
             Operation::Read { by_lease } => {

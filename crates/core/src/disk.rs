@@ -82,4 +82,10 @@ pub trait File: Send + Sync {
         _ = len;
         Ok(false)
     }
+
+    /// Returns whether the file has certainly lost its name since it was opened, so that a restart
+    /// would not find it. The default is `false`.
+    fn is_deleted(&self) -> bool {
+        false
+    }
 }

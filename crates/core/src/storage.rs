@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::error::Error;
+use std::sync::Arc;
 
 use thiserror::Error;
 
@@ -159,6 +160,47 @@ pub trait Storage<R>: Send + Sync {
 
 /// Lends a storage to a driver, so that its owner can still sync it after the driver has ended.
 impl<R, S: Storage<R>> Storage<R> for &S {
+    type Query = S::Query;
+    type Answer = S::Answer;
+
+    fn replay(&self) -> impl Iterator<Item = Result<R, StorageError>> {
+        S::replay(self)
+    }
+
+    fn append(&self, write: WriteId, record: R) -> Result<(), StorageError> {
+        S::append(self, write, record)
+    }
+
+    fn sync(&self) -> impl Future<Output = Result<WriteId, StorageError>> + Send {
+        S::sync(self)
+    }
+
+    fn fetch(
+        &self,
+        query: S::Query,
+    ) -> impl Future<Output = Result<S::Answer, StorageError>> + Send {
+        S::fetch(self, query)
+    }
+
+    fn compact(&self, before: WriteId) -> impl Future<Output = Result<(), StorageError>> + Send {
+        S::compact(self, before)
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        S::is_in_doubt(self)
+    }
+
+    fn end_doubt(&self) {
+        S::end_doubt(self);
+    }
+
+    fn save_mark(&self) -> impl Future<Output = Result<(), StorageError>> + Send {
+        S::save_mark(self)
+    }
+}
+
+/// Shares a storage between a driver and its owner.
+impl<R, S: Storage<R>> Storage<R> for Arc<S> {
     type Query = S::Query;
     type Answer = S::Answer;
 

@@ -120,6 +120,26 @@ impl From<Wall> for SystemTime {
     }
 }
 
+impl<T: Timer> Timer for &T {
+    fn now(&self) -> Instant {
+        T::now(self)
+    }
+
+    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
+        T::sleep_until(self, at)
+    }
+}
+
+impl<T: Timer> Timer for Arc<T> {
+    fn now(&self) -> Instant {
+        T::now(self)
+    }
+
+    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
+        T::sleep_until(self, at)
+    }
+}
+
 impl<T: TimeSource + ?Sized> TimeSource for &T {
     fn wall(&self) -> Wall {
         (**self).wall()

@@ -1,5 +1,7 @@
 //! Sending and receiving frames.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use thiserror::Error;
 
@@ -21,6 +23,28 @@ pub trait Transport: Send + Sync {
     ///
     /// [`Closed`] once no more frames can arrive.
     fn recv(&self) -> impl Future<Output = Result<(NodeId, Bytes), Closed>> + Send;
+}
+
+/// Shares a transport between a driver and its owner.
+impl<T: Transport> Transport for Arc<T> {
+    fn send(&self, to: NodeId, frame: Bytes) -> impl Future<Output = ()> + Send {
+        T::send(self, to, frame)
+    }
+
+    fn recv(&self) -> impl Future<Output = Result<(NodeId, Bytes), Closed>> + Send {
+        T::recv(self)
+    }
+}
+
+/// Lends a transport to a driver.
+impl<T: Transport> Transport for &T {
+    fn send(&self, to: NodeId, frame: Bytes) -> impl Future<Output = ()> + Send {
+        T::send(self, to, frame)
+    }
+
+    fn recv(&self) -> impl Future<Output = Result<(NodeId, Bytes), Closed>> + Send {
+        T::recv(self)
+    }
 }
 
 /// The transport is closed: no more frames will arrive.

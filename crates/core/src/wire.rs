@@ -1,11 +1,10 @@
 //! The binary format of messages and records.
 
-use std::convert::Infallible;
+mod collections;
+mod scalars;
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut, TryGetError};
+use bytes::{Bytes, BytesMut, TryGetError};
 use thiserror::Error;
-
-use crate::{Instant, NodeId, varint};
 
 /// A value with a binary format. Each type documents its format, which never changes once it is
 /// released.
@@ -15,17 +14,23 @@ use crate::{Instant, NodeId, varint};
 /// This crate implements these formats:
 ///
 /// ```text
-/// ()           nothing
-/// u64          8 bytes, little-endian
-/// Bytes        the length as a varint, and the bytes
-/// String       the same, of UTF-8
-/// Option       u8 0, or u8 1 and the value
-/// NodeId       a varint
-/// Instant      the nanoseconds as a varint
-/// Infallible   has no values, so decoding always fails
+/// ()                     nothing
+/// bool                   u8 0 or 1
+/// integers, except u8    8 bytes, little-endian, so a type can be widened; 16 for 128 bits
+/// char, f64              the code point, or the bits, as a u64
+/// Bytes, Vec<u8>         the length as a varint, and the bytes
+/// String                 the same, of UTF-8
+/// [u8; N]                the bytes
+/// Option                 u8 0, or u8 1 and the value
+/// tuples of 2 to 4       the values in order
+/// Vec, BTreeSet          the number of items as a varint, and the items; a set in rising order
+/// BTreeMap               like the set of its keys, each followed by its value
+/// NodeId                 a varint
+/// Instant                the nanoseconds as a varint
+/// Infallible             has no values, so decoding always fails
 /// ```
 ///
-/// The modules [`varint`] and [`list`](crate::list) have short numbers and lists.
+/// The modules [`varint`](crate::varint) and [`list`](crate::list) have short numbers and lists.
 ///
 /// # Examples
 ///
@@ -60,7 +65,7 @@ use crate::{Instant, NodeId, varint};
 /// assert!(Deposit::decode(&mut frame.slice(..6)).is_err()); // a truncated frame
 /// ```
 #[diagnostic::on_unimplemented(
-    note = "use `u64`, `String` or `Bytes`, or implement `Wire` for a type of your own",
+    note = "use numbers, strings, tuples and collections, or implement `Wire` for your type",
     note = "a CRDT of any serde type is stored and sent with the feature `serde` of quorate-crdt"
 )]
 pub trait Wire: Sized {
@@ -149,134 +154,5 @@ pub fn take_bytes(input: &mut Bytes, needed: usize) -> Result<Bytes, DecodeError
 impl From<TryGetError> for DecodeError {
     fn from(error: TryGetError) -> Self {
         Self::Truncated { needed: error.requested, found: error.available }
-    }
-}
-
-impl Wire for () {
-    fn encode(&self, _: &mut BytesMut) {}
-
-    fn decode(_: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(())
-    }
-}
-
-/// One byte, 0 or 1.
-impl Wire for bool {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u8(u8::from(*self));
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        match input.try_get_u8()? {
-            0 => Ok(false),
-            1 => Ok(true),
-            found => Err(DecodeError::UnknownKind { field: "bool", found }),
-        }
-    }
-}
-
-// This must stay the only integer type. With a second one, a bare literal in a user's program
-// would no longer be a `u64`, and its stored bytes would change without an error.
-impl Wire for u64 {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u64_le(*self);
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(input.try_get_u64_le()?)
-    }
-}
-
-impl Wire for Bytes {
-    fn encode(&self, out: &mut BytesMut) {
-        varint::put(self.len() as u64, out);
-        out.extend_from_slice(self);
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let length = varint::take("length", input)?;
-        take_bytes(input, usize::try_from(length).unwrap_or(usize::MAX))
-    }
-}
-
-/// The same bytes as [`Bytes`].
-impl Wire for Vec<u8> {
-    fn encode(&self, out: &mut BytesMut) {
-        varint::put(self.len() as u64, out);
-        out.extend_from_slice(self);
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Bytes::decode(input)?.to_vec())
-    }
-}
-
-/// Both values, in order. Pairs may be nested.
-impl<A: Wire, B: Wire> Wire for (A, B) {
-    fn encode(&self, out: &mut BytesMut) {
-        self.0.encode(out);
-        self.1.encode(out);
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok((A::decode(input)?, B::decode(input)?))
-    }
-}
-
-impl<T: Wire> Wire for Option<T> {
-    fn encode(&self, out: &mut BytesMut) {
-        self.is_some().encode(out);
-        if let Some(value) = self {
-            value.encode(out);
-        }
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        bool::decode(input)?.then(|| T::decode(input)).transpose()
-    }
-}
-
-impl Wire for NodeId {
-    fn encode(&self, out: &mut BytesMut) {
-        varint::put(self.0, out);
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        varint::take("node", input).map(Self)
-    }
-}
-
-impl Wire for Instant {
-    fn encode(&self, out: &mut BytesMut) {
-        varint::put(self.as_nanos(), out);
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        varint::take("time", input).map(Self::from_nanos)
-    }
-}
-
-impl Wire for String {
-    fn encode(&self, out: &mut BytesMut) {
-        varint::put(self.len() as u64, out);
-        out.extend_from_slice(self.as_bytes());
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let bytes = Bytes::decode(input)?;
-        let text =
-            std::str::from_utf8(&bytes).map_err(|_| DecodeError::Mismatch { field: "UTF-8" });
-        text.map(str::to_owned)
-    }
-}
-
-/// For protocols without messages or without records. Decoding always fails.
-impl Wire for Infallible {
-    fn encode(&self, _: &mut BytesMut) {
-        match *self {}
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Err(DecodeError::UnknownKind { field: "value", found: input.try_get_u8()? })
     }
 }

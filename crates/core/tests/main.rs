@@ -8,3 +8,4 @@ mod properties;
 mod serde_laws;
 #[cfg(feature = "serde")]
 mod settings;
+mod wire;

@@ -17,7 +17,7 @@ use futures::future::{self, BoxFuture, FutureExt as _, Shared};
 use quorate_core::{Protocol, Runtime as _, Storage, Timer as _, Wire};
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::directory::{Observed, Opened, OwnDirectory, POSTED_COMMANDS_MAX};
-use quorate_transport::{Application, DriveError, Handle, Host, drive};
+use quorate_transport::{Application, DriveError, Driver, Handle, drive};
 use quorate_wal::data_dir::{OnRollback, Upkeep};
 
 use crate::barrier::Barrier;
@@ -83,7 +83,7 @@ struct OpenNode<S> {
 type Sockets = BoxFuture<'static, ()>;
 
 /// The input of a driver, and the handle for commands to it.
-type Built<P, A> = (Host<P, Observed<A>>, Handle<P, Observed<A>>);
+type Built<P, A> = (Driver<P, Observed<A>>, Handle<P, Observed<A>>);
 
 impl<S> OpenNode<S> {
     /// Opens the port, the directory and the storage. Blocks on disk I/O.
@@ -156,7 +156,7 @@ impl<S> OpenNode<S> {
         };
 
         let observed = settings.health.observe(application);
-        Ok(Host::new(core, observed, config.max_requests + POSTED_COMMANDS_MAX))
+        Ok(Driver::new(core, observed, config.max_requests + POSTED_COMMANDS_MAX))
     }
 
     fn started<P, A>(&self, commands: Handle<P, Observed<A>>, ending: Ending) -> Started<P, A> {
@@ -170,7 +170,7 @@ impl<S> OpenNode<S> {
     }
 
     /// Runs the core until the transport is closed.
-    async fn drive<P, A>(&self, core: Host<P, A>, sockets: Sockets) -> Result<(), StopError>
+    async fn drive<P, A>(&self, core: Driver<P, A>, sockets: Sockets) -> Result<(), StopError>
     where
         P: Protocol<Message: Wire>,
         A: Application<P>,

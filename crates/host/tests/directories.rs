@@ -156,11 +156,17 @@ async fn a_lost_last_record_needs_the_consent_of_the_operator() {
         // A supervisor that restarts the process is no consent.
         for _ in 0..2 {
             let refused = start(config.clone()).await;
-            assert!(matches!(refused, Err(StartError::LostRecords { .. })), "{refused:?}");
+            match refused {
+                Err(StartError::LostRecords { .. }) if has_mark => {}
+                // The frame that has closed the log shows that the record was synced.
+                Err(StartError::Damaged { .. }) if !has_mark => {}
+                other => panic!("{other:?}"),
+            }
         }
         config.accept_lost_records = true;
         let node = start(config).await.unwrap();
-        assert_eq!(node.status().warnings.len(), 1);
+        // The corrupt file is set aside, which has its own warning.
+        assert_eq!(node.status().warnings.len(), if has_mark { 1 } else { 2 });
         assert_eq!(add(&node, "milk").await, Ok(2));
         node.stop().await;
         assert_eq!(all(&start(node_config(&site, 1, &[1])).await.unwrap()).await, ["tea", "milk"]);

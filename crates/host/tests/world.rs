@@ -64,10 +64,11 @@ impl World {
 
     /// Cuts the power of a machine.
     pub(crate) fn crash(&self, id: u64) {
-        self.network.runtime(NodeId(id)).crash();
+        // The disks fail first, so that no destructor reaches them.
         for (_, disk) in self.disks.lock().iter().filter(|((node, _), _)| *node == id) {
             disk.crash_losing_unsynced();
         }
+        self.network.runtime(NodeId(id)).crash();
     }
 
     /// Crashes a machine, and takes some of its disks away.

@@ -128,6 +128,7 @@ nested_form! {
     check: |config| CircuitBreaker::new(config, ()),
     readable {
         slow_after: Option<Duration>,
+        hung_after: Duration,
         half_open_for: Duration,
         open_for: Duration,
         open_for_max: Duration,

@@ -27,7 +27,7 @@ use crate::{Database, Error};
 /// use quorate_postgres::{BoxError, Database};
 ///
 /// async fn serve(database: &Database) -> Result<(), BoxError> {
-///     let limiter = SharedLimiter::new(database.limits()?, Quota::per_second(100));
+///     let limiter = SharedLimiter::new("api", database.limits()?, Quota::per_second(100))?;
 ///     limiter.check("customer-7").await?;
 ///     Ok(())
 /// }

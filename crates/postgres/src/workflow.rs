@@ -51,7 +51,7 @@ use futures::FutureExt as _;
 use quorate_transactions::saga::flow::Start;
 use quorate_transactions::workflow::internal::{Registry, saga_id};
 pub use quorate_transactions::workflow::{
-    Cause, CrashTest, Entry, EntryKind, Error, Failed, Functions, Resolution, Run, Saga,
+    Cause, CrashTest, Entry, EntryKind, Error, Failed, Functions, Receipt, Resolution, Run, Saga,
     SignalWait, State, Status, Step, StepCall, StepError, TraceContext, Value, days,
 };
 use sqlx::{PgConnection, PgTransaction};

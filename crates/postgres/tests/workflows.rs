@@ -32,7 +32,6 @@ impl Stage {
         let mut config = crate::script::trip();
         config.undo_attempts = 2;
         config.max_history_bytes = 2000;
-        config.max_steps = 20;
         config.max_signals = 2;
         Some(Self { lab, database, config })
     }
@@ -183,7 +182,7 @@ async fn a_signal_during_a_step_is_not_missed_when_the_saga_goes_to_sleep() {
         let own = own.clone();
         let send = move |_, ()| {
             let own = own.clone();
-            async move { Ok(own.signal("ok", 14).await?) }
+            async move { Ok(own.signal("ok", 14).await.map(drop)?) }
         };
         async move {
             saga.step("send", send, &()).await?;

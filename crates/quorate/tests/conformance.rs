@@ -11,13 +11,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate::quorate_consensus::raft::Record;
+use quorate::quorate_consensus::raft::{Record, StoredLog};
 use quorate::quorate_core::{Instant, Output, Protocol as _, Storage as _, Wire as _, WriteId};
 use quorate::simulated::{Application, Limits, Options, Relay, RemoteCall, RemoteClient, start};
 use quorate::{Config, Node, NodeId, RequestKey};
 use quorate_raft_store::RaftStore;
 
-use crate::held::Held;
 use crate::site::Words;
 
 /// One node, whose writes take no time.
@@ -63,7 +62,7 @@ impl Alone {
                     }
                     Output::Fetch { fetch, query } => {
                         let all = [&self.stored[..], &self.records].concat();
-                        let answer = Held::near(&all, &query).answer(query);
+                        let answer = StoredLog::answer_from(&all, &query);
                         self.relay.handle_fetched(self.now, fetch, answer);
                     }
                     Output::Deliver(delivery) => {

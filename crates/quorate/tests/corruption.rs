@@ -87,7 +87,7 @@ async fn recover_alone_continues_from_a_snapshot_whose_next_entry_is_lost() {
     site.empty(1);
     quorate::restore(&config, fs::File::open(site.path("backup")).unwrap()).unwrap();
 
-    let open = |path| RaftStore::open(path, Default::default()).expect("there is room").0;
+    let open = |path| RaftStore::open_marked(path, Default::default()).expect("there is room").0;
     let mut records: Vec<_> = open(config.data.clone()).replay().map(Result::unwrap).collect();
     // The label has left with the front of the log.
     records.remove(0);

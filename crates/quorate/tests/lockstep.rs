@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::quorate_consensus::raft::Record;
+use quorate::quorate_consensus::raft::{Record, StoredLog};
 use quorate::quorate_core::{Instant, Output, Protocol as _};
 use quorate::simulated::{Application, Delivery, DirectoryNumbers, Event, Options, Relay, start};
 use quorate::{Config, NodeId, StateMachine, StopError};
-
-use crate::held::Held;
 
 /// A state without commands.
 #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
@@ -151,7 +149,7 @@ impl<S: StateMachine> Cluster<S> {
                         relay.handle_persisted(self.now, write);
                     }
                     Output::Fetch { fetch, query } => {
-                        let answer = Held::near(&disk.records, &query).answer(query);
+                        let answer = StoredLog::answer_from(&disk.records, &query);
                         relay.handle_fetched(self.now, fetch, answer);
                     }
                     Output::Deliver(delivery) if self.is_state_slow => {

@@ -20,8 +20,6 @@ mod directories;
 mod events;
 mod faulty;
 mod follow;
-#[path = "../../../examples/shared/held.rs"]
-mod held;
 mod hosts;
 mod identity;
 mod load;

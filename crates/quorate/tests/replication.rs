@@ -99,8 +99,15 @@ async fn the_directory_of_another_log_with_newer_roles_changes_nothing() {
     }
     drop(replicas);
 
+    // Without the hold, the last replica asks the register to let it continue alone.
     let site = Site::new();
-    let mut replicas = start_three(&site).await;
+    let start = |id| {
+        Replica::start_with(node_config(&site, id, &[1, 2, 3]), |options| {
+            quick(options);
+            options.replica.holds_commits = false;
+        })
+    };
+    let mut replicas = futures::future::try_join_all([1, 2, 3].map(start)).await.unwrap();
     let index = append(&replicas, "own".into()).await;
     read(&replicas[1], index).await;
     replicas.pop();

@@ -194,11 +194,12 @@ impl Cluster {
     }
 
     pub(crate) fn kill(&mut self, id: NodeId) {
-        self.running.remove(&id);
-        self.nodes.remove(&id);
+        // The disk fails first, so that no destructor reaches it.
         if let Some((disk, _)) = self.disks.get(&id) {
             disk.crash_losing_unsynced();
         }
+        self.running.remove(&id);
+        self.nodes.remove(&id);
     }
 
     /// Flips a bit in the last record of a killed node.

@@ -17,11 +17,11 @@ use std::time::Duration;
 use quorate::quorate_core::Storage as _;
 use quorate::simulated::{self, Notes, Options, Relay};
 use quorate::{Config, Index, NodeId};
+use quorate_consensus::raft::StoredLog;
 use quorate_harness::campaign;
 use quorate_sim::check::Linearizable;
 use quorate_sim::{Boot, Family, Fault, FaultKind, Faults, Records, Refused, Suite, World};
 
-use crate::held::Held;
 use cluster::{Cluster, Machines, SameStates, draw_limits};
 use hurry::hurry;
 use list::{Operation, Words};
@@ -144,7 +144,7 @@ impl Machines for InMemory {
     type Storage = Records<Relay>;
 
     fn boot(&self, boot: &Boot<'_, Relay>) -> Result<(Relay, Records<Relay>), Refused> {
-        let storage = boot.records(|records, query| Held::near(records, &query).answer(query));
+        let storage = boot.records(|records, query| StoredLog::answer_from(records, &query));
         let peers = boot.ids().iter().map(|node| (*node, node.to_string()));
         let mut config = Config::new(boot.id(), "", peers);
         if self.are_members_changing {

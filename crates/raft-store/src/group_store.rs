@@ -36,8 +36,8 @@ use crate::worker::Worker;
 /// This needs no leader and wakes no group. A copy holds the snapshot and the later entries of one
 /// replica in memory, so keep snapshots small, and take them often.
 ///
-/// Call [`save_mark`](Storage::save_mark) about once a second, so that a start notices lost
-/// records. Call [`end_doubt`](Storage::end_doubt) once no replica is in doubt.
+/// The store saves its mark each second, so that a start notices lost records.
+/// Call [`end_doubt`](Storage::end_doubt) once no replica is in doubt.
 ///
 /// The copies are written before any space is freed, so the disk must have room for them.
 ///
@@ -99,7 +99,13 @@ impl GroupStore {
     ///
     /// [`OpenError`] if the log is corrupt, has lost synced records, or is of another kind.
     pub fn open(path: impl AsRef<Path>, config: Config) -> Result<(Self, Recovered), OpenError> {
-        Self::open_in(&path.as_ref().into(), config, true)
+        let (store, recovered) =
+            Self::open_in(&Directory::for_log(path)?.path().into(), config, true)?;
+        if let Some(worker) = &store.worker {
+            // The former mark stays valid after an error, and the next sync reports a broken disk.
+            worker.repeat(|shared| _ = shared.save_mark());
+        }
+        Ok((store, recovered))
     }
 
     /// Opens a marked log in any directory. Only a simulation does without threads.

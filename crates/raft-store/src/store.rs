@@ -7,17 +7,16 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use quorate_consensus::raft::{self, Answer, Query, Raft, Record};
-use quorate_consensus::{Entry, Index, LogId};
+use quorate_consensus::{Entry, Index, LogId, Membership};
 use quorate_core::{Disk, Instant, Storage, StorageError, WriteId};
 use quorate_wal::data_dir::Place;
 use quorate_wal::{Ack, Batch, Directory, IoThread, OpenError, RecordStore, Recovered, WriteError};
 
-use crate::error::ReplayError;
 use crate::positions::{Positions, Start};
 use crate::worker::Worker;
 
-/// The storage of one Raft node. Clones share the same log. Dropping the last one closes the log
-/// as a crash would: records that were not synced are lost.
+/// The storage of one Raft node. Clones share the same log. Dropping the last one closes the log,
+/// and loses the records that were not synced.
 ///
 /// ```text
 /// wal index   1          2            3            4               5              6
@@ -55,8 +54,7 @@ use crate::worker::Worker;
 /// let now = Instant::default();
 ///
 /// let (store, _) = RaftStore::open(directory.path(), quorate_wal::Config::default())?;
-/// assert!(store.restore(config.clone(), seed, now)?.is_none()); // the directory is new
-/// let mut raft = Raft::new(config.clone(), Membership::of([NodeId(1)]), seed, now)?;
+/// let mut raft = Raft::open(config.clone(), Membership::of([NodeId(1)]), &store, seed, now)?;
 ///
 /// // Run the node up to its first deadline, and store all records that it writes.
 /// let now = raft.poll_timeout().unwrap_or(now);
@@ -71,7 +69,7 @@ use crate::worker::Worker;
 /// drop(store);
 ///
 /// let (store, _) = RaftStore::open(directory.path(), quorate_wal::Config::default())?;
-/// let restored = store.restore(config, seed, now)?.ok_or("the records are lost")?;
+/// let restored = Raft::open(config, Membership::of([NodeId(1)]), &store, seed, now)?;
 /// assert_eq!(restored.status().term, raft.status().term);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -98,33 +96,36 @@ impl RaftStore {
     /// Takes as long as [`Wal::open`](quorate_wal::Wal::open). [`Recovered`] says whether the
     /// unfinished end of the log was cut, which is normal after a crash.
     ///
-    /// # Errors
-    ///
-    /// See [`OpenError`]. It names the corruption, and nothing on the disk was changed.
-    pub fn open(
-        path: impl AsRef<Path>,
-        config: quorate_wal::Config,
-    ) -> Result<(Self, Recovered), OpenError> {
-        let (records, recovered) = RecordStore::open(path, config)?;
-        let store = Self::new(records);
-        let store = store.map_err(|source| OpenError::Io { doing: "start a thread", source })?;
-        Ok((store, recovered))
-    }
-
-    /// Like [`open`](Self::open), and notices a corrupted or truncated end of the log.
-    ///
-    /// The caller must call [`save_mark`](Storage::save_mark) regularly, and must not let the node
-    /// vote while the store [is in doubt](Storage::is_in_doubt).
+    /// Each second and at its end, the store saves a *mark*, the number of synced records. A later
+    /// opening therefore notices a corrupt or truncated end of the log.
     ///
     /// # Errors
     ///
     /// See [`OpenError`]; [`OpenError::SyncedRecordsLost`] if the log ends before its mark. Nothing
     /// on the disk was changed.
+    pub fn open(
+        path: impl AsRef<Path>,
+        config: quorate_wal::Config,
+    ) -> Result<(Self, Recovered), OpenError> {
+        Self::open_marked(Directory::for_log(path)?.path(), config)
+    }
+
+    /// Like [`open`](Self::open), but also opens a directory that a `quorate::Node` owns. Use it
+    /// for `Node::over`, whose repairs make the node the owner.
+    ///
+    /// # Errors
+    ///
+    /// The errors of `open`.
     pub fn open_marked(
         path: impl AsRef<Path>,
         config: quorate_wal::Config,
     ) -> Result<(Self, Recovered), OpenError> {
-        Self::open_in(&path.as_ref().into(), config, true)
+        let (store, recovered) = Self::open_in(&path.as_ref().into(), config, true)?;
+        if let Some(worker) = &store.worker {
+            // The former mark stays valid after an error, and the next sync reports a broken disk.
+            worker.repeat(|shared| _ = shared.save_mark());
+        }
+        Ok((store, recovered))
     }
 
     /// Opens a marked log in any directory. Only a simulation does without threads.
@@ -162,11 +163,11 @@ impl<D: Disk + 'static> RaftStore<D> {
         Self::with(records, None)
     }
 
-    /// Like [`open_marked`](RaftStore::open_marked), on `disk` and without threads. For simulators.
+    /// Like [`open`](RaftStore::open), on `disk` and without threads. For simulators.
     ///
     /// # Errors
     ///
-    /// The same errors as `open_marked`.
+    /// The same errors as `open`.
     pub fn inline_marked(
         disk: D,
         config: quorate_wal::Config,
@@ -206,36 +207,21 @@ impl<D: Disk + 'static> RaftStore<D> {
         Ok(self)
     }
 
-    /// Restores the node that wrote the log, as a follower. Returns `None` if the log is empty:
-    /// the node is new, or it has lost its votes.
-    ///
-    /// All entries are delivered again, beginning with the newest snapshot, because the state of
-    /// the application is not in the log. Call this or [`replay`](Storage::replay) once, before the
-    /// first append. Reads the whole log.
-    ///
-    /// Use another `seed` for each start of each node. `now` is the present time of the timer that
-    /// runs the node.
+    /// Like [`Raft::open`], but returns `None` if the log is empty: the node is new, or it has lost
+    /// its votes. Call this or [`replay`](Storage::replay) once, before the first append.
     ///
     /// # Errors
     ///
-    /// See [`ReplayError`].
+    /// See [`raft::OpenError`].
     pub fn restore(
         &self,
         config: raft::Config,
         seed: u64,
         now: Instant,
-    ) -> Result<Option<Raft>, ReplayError> {
-        let mut failed = None;
-        let keep = |record: Result<_, _>| record.map_err(|error| failed = Some(error)).ok();
-        let mut records = self.replay().map_while(keep).peekable();
-        let has_records = records.peek().is_some();
-        let recovered = raft::Recovered::default();
-        let raft = has_records.then(|| Raft::restore(config, records, recovered, seed, now));
-        // A core that got only a part of the records is of no use.
-        match failed {
-            Some(error) => Err(error.into()),
-            None => Ok(raft.transpose()?),
-        }
+    ) -> Result<Option<Raft>, raft::OpenError> {
+        let raft = Raft::open(config, Membership::default(), self, seed, now)?;
+        let has_records = self.shared.records.wal().next_index() > quorate_wal::Index(1);
+        Ok(has_records.then_some(raft))
     }
 
     /// Returns the underlying records.

@@ -2,11 +2,12 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use futures::channel::oneshot;
-use quorate_core::StorageError;
+use quorate_core::{StorageError, system};
 
 /// A handle of the thread, whose jobs use a `T`. Dropping the handle ends the thread.
 #[derive(Debug)]
@@ -17,16 +18,16 @@ pub(crate) struct Worker<T> {
     thread: Option<JoinHandle<()>>,
 }
 
-type Job<T> = Box<dyn FnOnce(&T) + Send>;
+enum Job<T> {
+    Once(Box<dyn FnOnce(&T) + Send>),
+    Repeated(fn(&T)),
+}
 
 impl<T: Send + Sync + 'static> Worker<T> {
     pub(crate) fn start(shared: Arc<T>) -> io::Result<Self> {
         let (jobs, queue) = channel::<Job<T>>();
-        let thread = thread::Builder::new().name("raft-store".into()).spawn(move || {
-            for job in queue {
-                job(&shared);
-            }
-        })?;
+        let builder = thread::Builder::new().name("raft-store".into());
+        let thread = builder.spawn(move || run(&*shared, &queue))?;
         Ok(Self { jobs: Some(jobs), thread: Some(thread) })
     }
 
@@ -43,7 +44,14 @@ impl<T: Send + Sync + 'static> Worker<T> {
 
     pub(crate) fn send(&self, job: impl FnOnce(&T) + Send + 'static) {
         if let Some(jobs) = &self.jobs {
-            _ = jobs.send(Box::new(job));
+            _ = jobs.send(Job::Once(Box::new(job)));
+        }
+    }
+
+    /// Runs `job` once a second, and before the thread ends.
+    pub(crate) fn repeat(&self, job: fn(&T)) {
+        if let Some(jobs) = &self.jobs {
+            _ = jobs.send(Job::Repeated(job));
         }
     }
 }
@@ -57,3 +65,24 @@ impl<T> Drop for Worker<T> {
         }
     }
 }
+
+#[expect(clippy::disallowed_methods, reason = "a simulation has no worker")]
+fn run<T>(shared: &T, queue: &Receiver<Job<T>>) {
+    let mut repeated: fn(&T) = |_| {};
+    let mut repeat_at = system::now() + REPEAT_INTERVAL;
+    loop {
+        match queue.recv_timeout(repeat_at.saturating_duration_since(system::now())) {
+            Ok(Job::Once(job)) => job(shared),
+            Ok(Job::Repeated(job)) => repeated = job,
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return repeated(shared),
+        }
+        if system::now() >= repeat_at {
+            repeated(shared);
+            repeat_at = system::now() + REPEAT_INTERVAL;
+        }
+    }
+}
+
+/// The interval that `Storage::save_mark` asks for.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);

@@ -202,6 +202,7 @@ fn a_corrupted_end_of_the_only_copy_is_refused() {
     let mut writer = Writer::new(open(&disk));
     writer.fill();
     writer.sync();
+    writer.store.wal().clone().abandon();
     drop(writer);
     corrupt_last_record(&disk);
     let replicas = GroupStore::open_inline(disk, config()).map(|(store, _)| store.replicas());

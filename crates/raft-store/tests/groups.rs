@@ -162,7 +162,7 @@ fn a_woken_follower_keeps_a_contact_that_is_later_than_the_last_beat() {
     cluster.run(700);
     cluster.sent.clear();
     cluster.read(1, ReadPolicy::Index);
-    let heartbeat = cluster.frames(1, 2, "Beat").remove(0);
+    let heartbeat = cluster.frames(1, 2, "Heartbeat").remove(0);
     cluster.deliver(1, 2, without_beat(&heartbeat));
     cluster.deliver(1, 2, without_beat(&order));
     assert!(cluster.sleepers().contains(&2));
@@ -253,6 +253,7 @@ fn in_doubt() -> Cluster {
     cluster.is_lost = |_, to, _| to == 3;
     cluster.write(1);
     assert_eq!(cluster.status(1).commit_index, Index(2));
+    cluster.nodes[&2].1.wal().clone().abandon();
     cluster.nodes.retain(|node, _| *node == 3);
     corrupt_last_record(&cluster.disks[&2]);
     cluster.start(2);

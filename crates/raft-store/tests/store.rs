@@ -9,7 +9,7 @@ use quorate_consensus::{
     Entry, Index, Instant, LogId, Membership, NodeId, Payload, Protocol as _, Term,
 };
 use quorate_core::{Disk as _, Output, Storage as _, WriteId};
-use quorate_raft_store::{RaftStore, ReplayError};
+use quorate_raft_store::RaftStore;
 use quorate_wal::{Ack, Batch, Config, Memory, OpenError, RecordStore, Recovery};
 
 fn record(entries: &[(u64, u64)]) -> Record {
@@ -177,7 +177,7 @@ fn replaced_entries_are_not_read_before_and_after_a_restart() {
     check(&store);
 }
 
-fn restore(store: &RaftStore<Memory>) -> Result<Option<Raft>, ReplayError> {
+fn restore(store: &RaftStore<Memory>) -> Result<Option<Raft>, raft::OpenError> {
     store.restore(raft::Config::new(NodeId(1)), 7, Instant::default())
 }
 
@@ -231,7 +231,7 @@ fn a_damaged_log_restores_no_node() {
     config.recovery = Recovery::Salvage;
     let opened = RecordStore::open_on(disk, config).expect("the rest is readable");
     let restored = restore(&RaftStore::inline(opened.0));
-    assert!(matches!(restored, Err(ReplayError::Storage(_))), "{restored:?}");
+    assert!(matches!(restored, Err(raft::OpenError::Storage(_))), "{restored:?}");
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn an_invalid_configuration_is_refused() {
     let mut config = raft::Config::new(NodeId(1));
     config.heartbeat_interval = Duration::ZERO;
     let restored = open(&disk).restore(config, 7, Instant::default());
-    assert!(matches!(restored, Err(ReplayError::Restore(_))), "{restored:?}");
+    assert!(matches!(restored, Err(raft::OpenError::Restore(_))), "{restored:?}");
 }
 
 #[test]

@@ -13,8 +13,8 @@ use std::fmt;
 /// | choice | a failover loses an acknowledged entry |
 /// |---|---|
 /// | `One` | if the next primary has not received it |
-/// | `Number`, `Quorum` | if every backup that has it is unreachable or has left the in-sync set |
-/// | `All` | never |
+/// | `Number` | if every backup that has it is unreachable or has left the in-sync set |
+/// | `Quorum`, `All` | never |
 ///
 /// `cargo example replication_copies` kills a primary and counts the lost entries.
 #[doc(alias("acks", "write concern", "consistency level"))]
@@ -24,7 +24,8 @@ use std::fmt;
 pub enum Copies {
     /// Only the local copy: asynchronous replication.
     One,
-    /// More than half of all replicas.
+    /// More than half of all replicas. A log also waits for the rest of its in-sync set, because
+    /// any member may become the primary.
     #[default]
     Quorum,
     /// Every replica of a store. For a log, the whole in-sync set, which must have at least

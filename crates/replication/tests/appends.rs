@@ -13,7 +13,7 @@ use crate::cluster::{Authority, Cluster};
 fn each_append_ends_with_the_sync_that_completes_its_copies() {
     let mut cluster = Cluster::new(5);
     cluster.stalled.extend(1..=5);
-    let kinds = [Copies::All, Copies::Number(4), Copies::Quorum, Copies::Number(2), Copies::One];
+    let kinds = [Copies::All, Copies::Number(4), Copies::Number(3), Copies::Number(2), Copies::One];
     let indexes = kinds.map(|copies| cluster.append(1, "a", copies));
     for (copies, index) in (1..).zip(indexes.into_iter().rev()) {
         assert_eq!(cluster.outcome(1, index), None);
@@ -21,6 +21,30 @@ fn each_append_ends_with_the_sync_that_completes_its_copies() {
         cluster.settle();
         assert_eq!(cluster.outcome(1, index), Some(Ok(copies)));
     }
+}
+
+#[test]
+fn the_default_waits_for_each_backup_that_may_lead_next() {
+    let mut cluster = Cluster::new(3);
+    cluster.crash(3);
+    let index = cluster.append(1, "a", Copies::default());
+    assert_eq!(cluster.status(2).durable, index);
+    assert_eq!(cluster.outcome(1, index), None);
+
+    cluster.run(12);
+    assert_eq!(cluster.outcome(1, index), Some(Ok(2)));
+    assert!(!cluster.roles.in_sync.contains(&NodeId(3)));
+}
+
+#[test]
+fn by_default_readers_see_no_entry_that_has_one_copy() {
+    let mut cluster = Cluster::new(2);
+    cluster.crash(2);
+    cluster.run(12);
+    let index = cluster.append(1, "a", Copies::One);
+    cluster.run(12);
+    assert_eq!(cluster.outcome(1, index), Some(Ok(1)));
+    assert!(cluster.status(1).commit_index < index);
 }
 
 #[test]
@@ -123,7 +147,7 @@ fn a_replica_does_not_join_at_the_commit_index_that_a_new_primary_knows() {
 
 #[test]
 fn a_pull_of_an_old_generation_confirms_nothing() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = Cluster::without_hold(2);
     cluster.append(1, "a", Copies::All);
     let old = cluster.last_sent(2, 1, "durable=1");
     cluster.dropped_text = Some("Pull");
@@ -286,7 +310,7 @@ fn a_primary_that_reaches_only_one_backup_proposes_through_it() {
 
 /// Returns three replicas, of which n3 is down and has left the in-sync set.
 fn without_n3() -> Cluster {
-    let mut cluster = Cluster::new(3);
+    let mut cluster = Cluster::without_hold(3);
     cluster.crash(3);
     cluster.run(10);
     assert_eq!(cluster.in_sync(), [1, 2]);

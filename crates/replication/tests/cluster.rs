@@ -60,6 +60,11 @@ impl Cluster {
         Self::with(count, |_| {})
     }
 
+    /// Returns a cluster whose in-sync set may shrink to the primary alone.
+    pub(crate) fn without_hold(count: u64) -> Self {
+        Self::with(count, |config| config.holds_commits = false)
+    }
+
     pub(crate) fn with(count: u64, tune: impl FnOnce(&mut Config)) -> Self {
         let mut cluster = Self::stopped(count);
         tune(&mut cluster.config);

@@ -134,11 +134,13 @@ fn a_refill_up_to_the_noted_commit_hides_no_lost_end() {
 
 #[test]
 fn a_take_over_accepts_a_lost_end_for_good() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::without_hold(1);
     cluster.append(1, "first", Copies::One);
     lose_last_segment(&mut cluster, 1);
-    cluster.start(1);
-    assert_eq!(cluster.primaries(), [0; 0]);
+    for _ in 0..2 {
+        cluster.start(1);
+        assert_eq!(cluster.primaries(), [0; 0]);
+    }
 
     cluster.command(1, |replica, now| replica.take_over(now));
     cluster.start(1);

@@ -207,7 +207,7 @@ fn the_horizon_waits_for_a_running_backup() {
 
 #[test]
 fn the_horizon_waits_while_too_few_replicas_are_in_sync() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = Cluster::without_hold(2);
     cluster.crash(2);
     append(&mut cluster, 1, &["a=1", "a"]);
     cluster.run(12);
@@ -271,7 +271,7 @@ fn the_horizon_of_a_lost_history_brings_no_key_back() {
 
 #[test]
 fn a_replica_does_not_empty_its_log_because_of_its_own_take_over() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = Cluster::without_hold(2);
     append(&mut cluster, 1, &["a=1"]);
     compact(&mut cluster, 2);
     cluster.crash(1);

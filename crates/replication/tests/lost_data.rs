@@ -146,6 +146,7 @@ fn a_take_over_rewinds_even_compacted_entries() {
 #[test]
 fn the_disk_of_another_log_is_neither_used_nor_changed() {
     let mut other = Cluster::stopped(2);
+    other.config.holds_commits = false;
     other.start(1);
     other.start(2);
     other.append(1, "other", Copies::All);
@@ -224,7 +225,7 @@ fn a_compaction_hides_no_divergence_after_a_take_over() {
 }
 
 pub(crate) fn with_entry(count: u64) -> Cluster {
-    let mut cluster = Cluster::new(count);
+    let mut cluster = Cluster::without_hold(count);
     cluster.append(1, "first", Copies::All);
     cluster
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorate_replication::primary::Entry;
-use quorate_wal::{Compaction, Keyed, Keying};
+use quorate_wal::maintenance::Keying;
+use quorate_wal::{Compaction, Keyed};
 
 pub(crate) struct Pairs;
 

@@ -89,8 +89,8 @@ proptest! {
             }
             let is_synced = ready(writer.store.sync()).is_ok();
             if crashes {
-                drop(writer);
                 disk.crash(entropy);
+                drop(writer);
                 writer = Writer::open(&disk);
             }
             let found = Model::of(&writer);

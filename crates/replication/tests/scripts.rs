@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! nodes 3                      a new log, whose primary is n1
+//! nodes_without_hold 3         the same without `holds_commits`
 //! append n1 a copies=all       also `one`, `quorum`, or a number
 //! compact n1 3, transfer n1 n2, take_over n2
 //! crash n1, restart n1, wipe n1, isolate n1, cut_from_authority n1, heal
@@ -28,6 +29,7 @@ impl Runner for Cluster {
         let second = args.next_pos().unwrap_or_default();
         match command.name.as_str() {
             "nodes" => *self = Self::new(first),
+            "nodes_without_hold" => *self = Self::without_hold(first),
             "append" => {
                 let copies = copies(args.take_key("copies").ok_or("name the copies")?)?;
                 self.try_append(first, second, copies)?;

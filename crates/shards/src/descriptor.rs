@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Membership, NodeId};
-use quorate_partitioning::{KeyRange, RangeId};
+use quorate_partitioning::RangeId;
+use quorate_partitioning::range_map::KeyRange;
 
 /// A range, as the catalog of one node lists it.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -5,7 +5,9 @@ use std::fmt;
 use bytes::{Bytes, BytesMut};
 use quorate::{ClientError, ConfigError};
 use quorate_core::{DecodeError, Wire, varint};
-use quorate_partitioning::{KeyHash as _, KeyRange, Xxh3};
+use quorate_partitioning::Xxh3;
+use quorate_partitioning::hash::KeyHash as _;
+use quorate_partitioning::range_map::KeyRange;
 
 use crate::form::{Varint, take_optional_varint};
 

@@ -44,7 +44,8 @@ pub use quorate::{
     self, Backup, BackupError, Bytes, Certainty, ClientConfig, ClientError, Config, Host,
     HostConfig, NodeId, StartError,
 };
-pub use quorate_partitioning::{KeyRange, RangeId};
+pub use quorate_partitioning::RangeId;
+pub use quorate_partitioning::range_map::KeyRange;
 pub use range_status::{HaltedReplica, RangeStatus};
 pub use recovery::RecoveryPlan;
 pub use shards::Shards;

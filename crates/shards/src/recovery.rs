@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 use quorate_consensus::LogId;
 use quorate_consensus::groups::ReplicaId;
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use crate::catalog::Member;
 use crate::descriptor::Descriptor;

@@ -2,7 +2,7 @@
 
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Index, LogId};
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use crate::descriptor::Descriptor;
 use crate::halt::{Cause, Halt, Position, Skip};

@@ -19,7 +19,7 @@ use crate::{Application, CommandError, Handle};
 /// # use quorate_transport::quorate_core::{FetchId, WriteId};
 /// # use quorate_transport::{Instant, Protocol};
 /// use quorate_transport::quorate_core::{NoStorage, OutputOf, Outputs, Reply, RequestId};
-/// use quorate_transport::{CallError, Callers, Host, Network, NodeId, Tokio, drive};
+/// use quorate_transport::{CallError, Callers, Driver, Network, NodeId, Tokio, drive};
 ///
 /// /// A core that delivers `Reply<u64>`. Its implementation of `Protocol` is left out here.
 /// #[derive(Default)]
@@ -59,8 +59,8 @@ use crate::{Application, CommandError, Handle};
 ///
 /// #[tokio::main]
 /// async fn main() {
-///     let (host, handle) = Host::new(Halver::default(), Callers::<u64>::default(), 16);
-///     tokio::spawn(drive(host, Network::new().join(NodeId(1)), NoStorage, Tokio));
+///     let (driver, handle) = Driver::new(Halver::default(), Callers::<u64>::default(), 16);
+///     tokio::spawn(drive(driver, Network::new().join(NodeId(1)), NoStorage, Tokio));
 ///
 ///     assert_eq!(handle.call(|core, _now| core.halve(8)).await, Ok(4));
 ///     assert_eq!(handle.call(|core, _now| core.halve(7)).await, Err(CallError::Refused("odd")));

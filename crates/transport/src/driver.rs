@@ -19,7 +19,7 @@ use quorate_core::{
 use thiserror::Error;
 
 use self::obsolete::Obsolete;
-use crate::Host;
+use crate::Driver;
 use crate::alarm::NEVER;
 
 /// The receiver of a core's deliveries. It runs in the driver's task, so it must not block. `()`
@@ -66,7 +66,7 @@ pub enum DriveError {
     Storage(#[from] StorageError),
 }
 
-/// Runs `host` until `transport` is closed. Dropping the future stops it at once, like a crash.
+/// Runs `driver` until `transport` is closed. Dropping the future stops it at once, like a crash.
 ///
 /// ```text
 ///            +--> commands, messages, deadline, durable, fetched --> core
@@ -101,7 +101,7 @@ pub enum DriveError {
 /// use std::convert::Infallible;
 ///
 /// use quorate_transport::quorate_core::{FetchId, NoStorage, OutputOf, Outputs, WriteId};
-/// use quorate_transport::{Application, Host, Instant, Network, NodeId, Protocol, Tokio, drive};
+/// use quorate_transport::{Application, Driver, Instant, Network, NodeId, Protocol, Tokio, drive};
 /// use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 ///
 /// /// A core that delivers each message that it receives.
@@ -150,12 +150,12 @@ pub enum DriveError {
 /// #[tokio::main]
 /// async fn main() -> Result<(), Box<dyn std::error::Error>> {
 ///     let network = Network::new();
-///     let (host, first) = Host::new(Chat::default(), (), 16);
-///     tokio::spawn(drive(host, network.join(NodeId(1)), NoStorage, Tokio));
+///     let (driver, first) = Driver::new(Chat::default(), (), 16);
+///     tokio::spawn(drive(driver, network.join(NodeId(1)), NoStorage, Tokio));
 ///
 ///     let (sender, mut lines) = unbounded_channel();
-///     let (host, _second) = Host::new(Chat::default(), Inbox(sender), 16);
-///     tokio::spawn(drive(host, network.join(NodeId(2)), NoStorage, Tokio));
+///     let (driver, _second) = Driver::new(Chat::default(), Inbox(sender), 16);
+///     tokio::spawn(drive(driver, network.join(NodeId(2)), NoStorage, Tokio));
 ///
 ///     first.with(|chat, _application, _now| chat.say(NodeId(2), "hello"))?.await?;
 ///     assert_eq!(lines.recv().await.as_deref(), Some("n1 says hello"));
@@ -163,7 +163,7 @@ pub enum DriveError {
 /// }
 /// ```
 pub async fn drive<P, A>(
-    mut host: Host<P, A>,
+    mut driver: Driver<P, A>,
     transport: impl Transport,
     storage: impl Storage<P::Record, Query = P::Query, Answer = P::Answer>,
     timer: impl Timer,
@@ -172,7 +172,7 @@ where
     P: Protocol<Message: Wire>,
     A: Application<P>,
 {
-    let commands = Arc::clone(&host.commands);
+    let commands = Arc::clone(&driver.commands);
     let mut frame = BytesMut::new();
     let mut fetches = FuturesUnordered::new();
 
@@ -180,7 +180,7 @@ where
     // none is running.
     let mut sync = pin!(Fuse::terminated());
     let mut unsynced = Unsynced::default();
-    let mut obsolete = Obsolete::new(host.compacts_at_once);
+    let mut obsolete = Obsolete::new(driver.compacts_at_once);
     let mut compaction = pin!(Fuse::terminated());
     let mut alarm = pin!(Fuse::terminated());
     let mut alarm_at = NEVER;
@@ -189,7 +189,7 @@ where
     loop {
         // Carry out the outputs. Messages are sent at once; records are collected for the next
         // sync.
-        while let Some(output) = host.core.poll_output() {
+        while let Some(output) = driver.core.poll_output() {
             match output {
                 Output::Send { to, message } => {
                     message.encode(&mut frame);
@@ -204,10 +204,10 @@ where
                     fetches.push(storage.fetch(query).map(move |answer| (fetch, answer)));
                 }
                 Output::Deliver(delivery) => {
-                    host.application.deliver_to(&mut host.core, timer.now(), delivery);
+                    driver.application.deliver_to(&mut driver.core, timer.now(), delivery);
                 }
                 Output::Event(event) => {
-                    host.application.event_to(&mut host.core, timer.now(), event);
+                    driver.application.event_to(&mut driver.core, timer.now(), event);
                 }
             }
         }
@@ -217,7 +217,7 @@ where
             sync.set(storage.sync().fuse());
         }
         if compaction.is_terminated()
-            && let Some(before) = obsolete.take_due(timer.now(), host.core.first_needed())
+            && let Some(before) = obsolete.take_due(timer.now(), driver.core.first_needed())
         {
             compaction.set(storage.compact(before).fuse());
         }
@@ -226,7 +226,7 @@ where
         // deadline on most events, and an occasional early wakeup is cheaper than a new timer in
         // every round.
         let compact_at = obsolete.deadline().filter(|_| compaction.is_terminated());
-        let deadline = earliest([host.core.poll_timeout(), unsynced.retry_at, compact_at]);
+        let deadline = earliest([driver.core.poll_timeout(), unsynced.retry_at, compact_at]);
         if deadline < alarm_at {
             alarm.set(timer.sleep_until(deadline).fuse());
             alarm_at = deadline;
@@ -238,23 +238,25 @@ where
         select_biased! {
             synced = sync => {
                 obsolete.handle_synced(synced.as_ref().ok().copied());
-                unsynced.handle_synced(synced, timer.now(), &mut host)?;
+                unsynced.handle_synced(synced, timer.now(), &mut driver)?;
             }
             compacted = compaction => obsolete.check_compacted(compacted)?,
             (fetch, answer) = fetches.select_next_some() => {
-                host.core.handle_fetched(timer.now(), fetch, answer?);
+                driver.core.handle_fetched(timer.now(), fetch, answer?);
             }
-            command = command => if let Some(command) = command { command(&mut host, timer.now()) },
+            command = command => if let Some(command) = command {
+                command(&mut driver, timer.now())
+            },
             frame = received => {
                 // A closed transport is the signal to stop.
                 let Ok((from, frame)) = frame else { return Ok(()) };
-                host.handle_frame(timer.now(), from, frame);
+                driver.handle_frame(timer.now(), from, frame);
             }
             // `handle_waiting` below reports the timeout to the core.
             () = alarm => alarm_at = NEVER,
         }
 
-        host.handle_waiting(&transport, &timer);
+        driver.handle_waiting(&transport, &timer);
         yield_if_due(&mut rounds).await;
     }
 }
@@ -292,18 +294,18 @@ impl Unsynced {
         is_due
     }
 
-    /// Handles the result of a sync, and reports it to `host`.
+    /// Handles the result of a sync, and reports it to `driver`.
     fn handle_synced<P: Protocol, A: Application<P>>(
         &mut self,
         synced: Result<WriteId, StorageError>,
         now: Instant,
-        host: &mut Host<P, A>,
+        driver: &mut Driver<P, A>,
     ) -> Result<(), StorageError> {
         let is_full = match synced {
             Ok(durable) => {
                 // Records that were appended during this sync need another one.
                 self.last = self.last.filter(|last| durable < *last);
-                host.core.handle_persisted(now, durable);
+                driver.core.handle_persisted(now, durable);
                 false
             }
             // The storage keeps the records in memory, so the sync can be retried.
@@ -316,14 +318,14 @@ impl Unsynced {
 
         if self.is_full != is_full {
             self.is_full = is_full;
-            host.core.handle_storage_full(now, is_full);
-            host.application.storage_full(is_full);
+            driver.core.handle_storage_full(now, is_full);
+            driver.application.storage_full(is_full);
         }
         Ok(())
     }
 }
 
-impl<P: Protocol<Message: Wire>, A: Application<P>> Host<P, A> {
+impl<P: Protocol<Message: Wire>, A: Application<P>> Driver<P, A> {
     /// Handles up to `BURST` queued commands and as many queued frames, so that their records share
     /// a sync. Then lets the core check its deadlines.
     fn handle_waiting(&mut self, transport: &impl Transport, timer: &impl Timer) {

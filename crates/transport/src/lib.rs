@@ -12,8 +12,8 @@
 
 // `rpc` and `tcp` are both built on `socket`, which dials, shakes hands, pings, and chooses between
 // plain text and `tls`. `rpc/calls.rs` and `rpc/window.rs` decide the outcome of a call. `driver`
-// runs a core, and `host` queues the commands for it. `streams` builds reliable byte streams on any
-// `Transport`.
+// runs a core, and `handle` queues the commands for it. `streams` builds reliable byte streams on
+// any `Transport`.
 mod address;
 mod alarm;
 #[doc(hidden)]
@@ -26,8 +26,8 @@ mod clock;
 pub mod directory;
 mod driver;
 mod frame;
+mod handle;
 mod home;
-mod host;
 mod memory;
 mod multiplexer;
 mod pipeline;
@@ -49,7 +49,7 @@ pub use bytes::Bytes;
 pub use callers::{CallError, Callers};
 pub use driver::{Application, DriveError, drive};
 pub use frame::{Decoder, Frame, FrameError, Hello, HelloError};
-pub use host::{Call, CommandError, Handle, Host};
+pub use handle::{Call, CommandError, Driver, Handle};
 pub use memory::{Memory, Network};
 pub use multiplexer::{Channel, ChannelId, Multiplexer, MultiplexerConfig, MultiplexerStats};
 pub use pipeline::{Order, Pipeline};

@@ -5,7 +5,7 @@ use std::sync::mpsc;
 
 use futures::FutureExt as _;
 use quorate_core::{FetchId, Instant, NoStorage, NodeId, OutputOf, Outputs, Protocol, WriteId};
-use quorate_transport::{Application, Host, Network, ThreadTimer, drive};
+use quorate_transport::{Application, Driver, Network, ThreadTimer, drive};
 
 /// A core that hands over a number, and then those that the application returns.
 struct Numbers(Outputs<OutputOf<Self>>);
@@ -68,9 +68,9 @@ impl Application<Numbers> for Countdown {
 
 /// Drives a core until it has handed over everything. Returns whether its queue is empty then.
 fn run(application: impl Application<Numbers>) -> bool {
-    let (host, handle) = Host::new(Numbers::new(3), application, 10);
+    let (driver, handle) = Driver::new(Numbers::new(3), application, 10);
     let timer = ThreadTimer::start().expect("a thread can be started");
-    let mut driving = Box::pin(drive(host, Network::new().join(NodeId(1)), NoStorage, timer));
+    let mut driving = Box::pin(drive(driver, Network::new().join(NodeId(1)), NoStorage, timer));
     assert!(driving.as_mut().now_or_never().is_none());
     let checking = handle.with(|core, _, _| core.0.is_empty());
     let mut checking = checking.expect("the driver runs");

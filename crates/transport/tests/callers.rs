@@ -8,7 +8,7 @@ use quorate_core::{
     FetchId, Instant, NoStorage, NodeId, OutputOf, Outputs, Protocol, Reply, RequestId, WriteId,
 };
 use quorate_transport::{
-    CallError, Callers, CommandError, Handle, Host, Network, ThreadTimer, drive,
+    CallError, Callers, CommandError, Driver, Handle, Network, ThreadTimer, drive,
 };
 
 /// A core that halves even numbers. It delivers each result when the next request arrives.
@@ -73,9 +73,9 @@ async fn halve(handle: &Numbers, number: u64) -> Result<u64, CallError<Odd>> {
 
 #[test]
 fn each_caller_gets_the_outcome_of_its_request() {
-    let (host, handle) = Host::new(Halver::default(), Callers::default(), 10);
+    let (driver, handle) = Driver::new(Halver::default(), Callers::default(), 10);
     let timer = ThreadTimer::start().expect("a thread can be started");
-    let driving = drive(host, Network::new().join(NodeId(1)), NoStorage, timer);
+    let driving = drive(driver, Network::new().join(NodeId(1)), NoStorage, timer);
     let asking = async {
         let mut first = Box::pin(halve(&handle, 8));
         assert!(first.as_mut().now_or_never().is_none());

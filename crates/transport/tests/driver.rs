@@ -10,7 +10,8 @@ use futures::executor::block_on;
 use futures::future::{Either, select};
 use quorate_core::{Instant, NodeId, Transport as _, WriteId};
 use quorate_transport::{
-    Application, CommandError, DriveError, Handle, Host, Memory, Network, ThreadTimer, Timer, drive,
+    Application, CommandError, DriveError, Driver, Handle, Memory, Network, ThreadTimer, Timer,
+    drive,
 };
 
 use crate::courier::{Courier, Event};
@@ -147,13 +148,13 @@ impl Pair {
         let start = |node: usize| {
             let (reporter, reports) = channel();
             let peer = NodeId(1 - node as u64);
-            let (host, handle) = Host::new(Courier::new(peer), Reporter(reporter), 1000);
+            let (driver, handle) = Driver::new(Courier::new(peer), Reporter(reporter), 1000);
             let memory = network.join(NodeId(node as u64));
             let shelf = shelves[node].clone();
             let timer = runtime.timer();
             let report = report.clone();
             runtime.spawn(Box::pin(async move {
-                _ = report.send(drive(host, memory, shelf, timer).await);
+                _ = report.send(drive(driver, memory, shelf, timer).await);
             }));
             (handle, reports)
         };
@@ -231,13 +232,13 @@ fn submitted_data_is_delivered_on_smol() {
 
 /// A driver that always has a command to run lets other futures of its task run.
 fn check_turns(runtime: &impl Runtime) {
-    let (host, handle) = Host::new(Courier::new(NodeId(1)), Reporter(channel().0), 10);
+    let (driver, handle) = Driver::new(Courier::new(NodeId(1)), Reporter(channel().0), 10);
     let memory = Network::new().join(NodeId(0));
     let timer = runtime.timer();
     again(handle);
     let (sender, finished) = channel();
     runtime.spawn(Box::pin(async move {
-        let driving = Box::pin(drive(host, memory, Shelf::new(Disk::Works), timer.clone()));
+        let driving = Box::pin(drive(driver, memory, Shelf::new(Disk::Works), timer.clone()));
         let other = Box::pin(async {
             for _ in 0..3 {
                 timer.sleep_until(timer.now() + Duration::from_millis(1)).await;
@@ -355,10 +356,10 @@ fn a_failed_sync_ends_the_driver_without_an_acknowledgement() -> io::Result<()> 
 
 #[test]
 fn a_command_that_never_runs_returns_an_error() {
-    let (host, handle) = Host::new(Courier::new(NodeId(1)), Reporter(channel().0), 2);
+    let (driver, handle) = Driver::new(Courier::new(NodeId(1)), Reporter(channel().0), 2);
     let calls = [handle.with(|_, _, _| ()), handle.with(|_, _, _| ())];
     assert_eq!(handle.with(|_, _, _| ()).err(), Some(CommandError::Full { limit: 2 }));
-    drop(host);
+    drop(driver);
     for call in calls {
         assert_eq!(block_on(call.expect("there was room")), Err(CommandError::Closed));
     }
@@ -380,10 +381,10 @@ fn an_invalid_message_is_dropped_and_reported() -> io::Result<()> {
 #[test]
 fn a_frame_that_waits_keeps_only_its_own_memory() -> io::Result<()> {
     let network = Network::new();
-    let (host, handle) = Host::new(Courier::new(NodeId(8)), (), 10);
+    let (driver, handle) = Driver::new(Courier::new(NodeId(8)), (), 10);
     let peer: Memory = network.join(NodeId(8));
     let driver =
-        drive(host, network.join(NodeId(7)), Shelf::new(Disk::Works), ThreadTimer::start()?);
+        drive(driver, network.join(NodeId(7)), Shelf::new(Disk::Works), ThreadTimer::start()?);
     let check = async {
         // Each frame is dropped before the next one is encoded, so its buffer could be used again.
         for length in [1 << 20, 10, 60_000, 10, 100_000, 10] {

@@ -19,7 +19,9 @@ use quorate_core::{NodeId, Timer as _};
 use quorate_sim::{
     ByteStream, Family, Faults, Knobs, Network, Plan, Ratio, Setting, VirtualTime, mix,
 };
-use quorate_transport::{Application, Decoder, DriveError, Frame, FrameError, Handle, Host, drive};
+use quorate_transport::{
+    Application, Decoder, DriveError, Driver, Frame, FrameError, Handle, drive,
+};
 
 use crate::courier::{Courier, Event};
 use crate::shelf::{Disk, Shelf};
@@ -98,13 +100,13 @@ impl Pair {
         node: usize,
     ) -> (impl Future<Output = Result<(), DriveError>>, Handle<Courier, Reporter>) {
         let courier = Courier::new(NODES[1 - node]);
-        let (host, handle) = Host::new(courier, self.reporters[node].clone(), 100);
+        let (driver, handle) = Driver::new(courier, self.reporters[node].clone(), 100);
         let drift =
             i64::try_from(mix(self.seed, 1, node as u64) % 1_000_000).expect("the number is small");
         let timer = self.time.timer_with_drift(Duration::from_secs(node as u64), drift);
         let endpoint = self.network.join(NODES[node]);
         let shelf = self.shelves[node].clone();
-        (drive(host, endpoint, shelf, timer), handle)
+        (drive(driver, endpoint, shelf, timer), handle)
     }
 
     /// Runs the script to its end, and returns all reports as text.

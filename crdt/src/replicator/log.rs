@@ -5,10 +5,11 @@ use quorate_core::{NodeId, Wire, WriteId};
 
 use super::record::Stored;
 use super::{Record, Replicator};
+use crate::delta::Digest;
 use crate::dots::{Context, context};
 use crate::encoding::bytes_of;
 use crate::store::{DeltaEntries, Entry};
-use crate::{Crdt, Delta, Digest, ReplicaId};
+use crate::{Crdt, Delta, ReplicaId};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {

@@ -14,8 +14,9 @@ use quorate_core::{Instant, NodeId, Wire};
 use super::Replicator;
 use super::message::{BEGIN_AGAIN, Body, Have, Part};
 use super::view::View;
+use crate::delta::Digest;
 use crate::dots::{self, Context};
-use crate::{Crdt, Delta, Digest};
+use crate::{Crdt, Delta};
 
 /// An outgoing transfer.
 pub(super) struct Sending {

@@ -81,7 +81,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         self.seen = self.seen.difference(&changes.new);
         self.seen_count -= dots::count(&changes.new);
         self.replace_id(savepoint.next_dot.by);
-        self.counter = savepoint.next_dot.counter - 1;
+        self.writer.counter = savepoint.next_dot.counter - 1;
 
         // The journal does not record the previous `causes`. Using all of `seen` instead makes the
         // next delta larger, but is correct.

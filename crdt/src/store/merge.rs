@@ -54,7 +54,7 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Adds `dots` to the seen ones. New dots without an entry count as gone.
     pub(crate) fn see(&mut self, dots: &Context) {
         let new = dots.difference(&self.seen);
-        self.counter = self.counter.max(dots::last(&new, self.id));
+        self.writer.counter = self.writer.counter.max(dots::last(&new, self.writer.id));
         self.seen_count += dots::count(&new);
         self.seen.union(&new);
         self.received.union(&new);

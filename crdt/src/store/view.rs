@@ -9,9 +9,9 @@ use crate::dots::{Context, Dot};
 impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
     /// Copies the ids and the seen dots of `whole`, so that a write here takes its next dots.
     pub(crate) fn enter<L, Q>(&mut self, whole: &Store<L, Q>) {
-        self.id = whole.id;
+        self.writer.id = whole.writer.id;
         self.former_ids.clone_from(&whole.former_ids);
-        self.counter = whole.counter;
+        self.writer.counter = whole.writer.counter;
         self.seen.clone_from(&whole.seen);
         self.seen_count = whole.seen_count;
     }

@@ -151,7 +151,7 @@ impl<P: Clone + Ord> Store<(), P> {
             return None;
         }
         let dot = self.next_dot();
-        let last = Dot { by: self.id, counter: self.counter };
+        let last = Dot { by: self.writer.id, counter: self.writer.counter };
         let entry = self.entries.get_mut(&())?.get_mut(self.own_hint)?;
         if entry.dot != last {
             return None;
@@ -163,7 +163,7 @@ impl<P: Clone + Ord> Store<(), P> {
         self.keys.renumber(last, dot.counter);
 
         // The rest of `take_dot` has no effect after the checks above.
-        self.counter = dot.counter;
+        self.writer.counter = dot.counter;
         self.seen.insert_hinted(dot, &mut self.seen_hint);
         self.seen_count += 1;
         self.last_write = Some(dot);

@@ -22,7 +22,7 @@ impl Core for Raft {
     fn handle_request(&mut self, now: Instant, action: &Action) -> Option<String> {
         let Action::Write { text, .. } = action else { return None };
         Some(match self.propose(now, text.clone().into()) {
-            Ok(index) => format!("appends {text} at index {index}"),
+            Ok(id) => format!("appends {text} at index {}", id.index),
             Err(error) => format!("refuses {text}: {error}"),
         })
     }

@@ -1,6 +1,7 @@
 //! The ring page: nodes leave and join a hash ring, and keys change their owners.
 
-use quorate_partitioning::{KeyHash as _, Node, NodeId, Placement as _, Ring, Xxh3};
+use quorate_partitioning::hash::KeyHash as _;
+use quorate_partitioning::{Node, NodeId, Placement as _, Ring, Xxh3};
 
 use crate::action::Action;
 use crate::model::Model;

@@ -51,7 +51,7 @@ fn fail_over(cluster: &mut Cluster) -> u64 {
 /// Sends a command of the client to a leader.
 fn propose(cluster: &mut Cluster, node: u64, command: &'static str) -> Index {
     cluster.sequence.arrow("client", &format!("n{node}"), command);
-    cluster.with(node, |raft, now| raft.propose(now, command.into())).unwrap()
+    cluster.with(node, |raft, now| raft.propose(now, command.into())).unwrap().index
 }
 
 /// Returns whether `node` commits `index` within 10 ms.

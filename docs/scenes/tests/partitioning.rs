@@ -7,7 +7,8 @@ mod lockstep;
 mod multi_raft;
 mod sharding;
 
-use quorate_partitioning::{KeyHash as _, NodeId, Xxh3};
+use quorate_partitioning::hash::KeyHash as _;
+use quorate_partitioning::{NodeId, Xxh3};
 
 fn user_keys(count: u32) -> Vec<Vec<u8>> {
     (0..count).map(|user| format!("user:{user}").into_bytes()).collect()

@@ -15,12 +15,8 @@
 //!
 //! Exit codes: 0 on success; 1 if a file cannot be read, a command fails unexpectedly, or an output
 //! differs from the transcript; 2 for wrong arguments.
-//!
-//! To use this example outside the repository, also copy `examples/shared/held.rs`.
 
 mod change;
-#[path = "../../shared/held.rs"]
-mod held;
 mod node;
 mod player;
 mod story;

@@ -7,14 +7,12 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use quorate_consensus::raft::{
     Answer, Config, Delivery, Message, Output, Query, Raft, ReadError, ReadId, Record, Recovered,
-    SnapshotMeta,
+    SnapshotMeta, StoredLog,
 };
 use quorate_consensus::{
     Entry, Index, Instant, Membership, NodeId, Payload, Protocol as _, WriteId,
 };
 use quorate_core::FetchId;
-
-use super::held::Held;
 
 /// A message that a node has not received yet.
 #[derive(Clone, Debug)]
@@ -166,7 +164,7 @@ impl Node {
             }
             let Disk { fetches, durable, answers, .. } = &mut self.disk;
             answers.extend(fetches.drain(..).map(|(fetch, query)| {
-                let answer = Held::near(&*durable, &query).answer(query);
+                let answer = StoredLog::answer_from(&*durable, &query);
                 (fetch, answer)
             }));
             if !self.disk.is_slow {
@@ -219,7 +217,7 @@ impl Node {
     /// Returns the entries that are durable or being written.
     pub(super) fn log(&self) -> Vec<Entry> {
         let pending = self.disk.pending.iter().map(|(_, record)| record);
-        let held = Held::of(self.disk.durable.iter().chain(pending));
-        held.entries.into_iter().cloned().collect()
+        let log = StoredLog::from_iter(self.disk.durable.iter().chain(pending));
+        log.entries().cloned().collect()
     }
 }

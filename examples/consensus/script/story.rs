@@ -84,7 +84,7 @@ impl Story {
             "resume_deliveries" => raft.resume_deliveries(now),
             "propose" => {
                 let data = Bytes::from(words.rest());
-                return Ok(format!("at {}\n", raft.propose(now, data)?));
+                return Ok(format!("at {}\n", raft.propose(now, data)?.index));
             }
             "read" => {
                 let policy = tables::policy(words)?;

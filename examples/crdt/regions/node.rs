@@ -16,7 +16,7 @@ use quorate_core::{Closed, NodeId, Storage as _, Timer as _, Transport};
 use quorate_crdt::{Config, Event, OrSet, Record, Replicator};
 use quorate_examples::address::resolve_first;
 use quorate_transport::tcp::{self, Tcp};
-use quorate_transport::{Application, Handle, Host, TokioTimer, drive};
+use quorate_transport::{Application, Driver, Handle, TokioTimer, drive};
 use quorate_wal::RecordStore;
 use tokio::sync::{mpsc, oneshot};
 
@@ -120,11 +120,11 @@ pub(super) async fn run(options: Options) -> Result<(), RunError> {
     // The keys of the hash are random numbers of the system.
     let seed = RandomState::new().hash_one(0);
     let replicator = Orders::new(config, records, seed, timer.now());
-    let (host, handle) = Host::new(replicator, Durable::default(), 1000);
+    let (driver, handle) = Driver::new(replicator, Durable::default(), 1000);
     let is_cut = Arc::new(AtomicBool::new(false));
     let cable = Cable { tcp, is_cut: Arc::clone(&is_cut) };
     tokio::spawn(sockets);
-    let mut driver = tokio::spawn(async move { drive(host, cable, log, timer).await });
+    let mut driver = tokio::spawn(async move { drive(driver, cable, log, timer).await });
     let driven = tokio::select! {
         driven = &mut driver => driven,
         served = serve(id, &handle, &is_cut) => match served {

@@ -22,7 +22,7 @@ pub(crate) fn command<T: FromRedisValue>(server: &Server, words: &[&str]) -> T {
 
 /// Returns settings with which no cell is refilled and no request times out during a test.
 pub(crate) fn config(burst: u32) -> Config {
-    let mut config = Config::new(Quota::new(1, DAY, burst).unwrap());
+    let mut config = Config::new("api", Quota::new(1, DAY, burst).unwrap());
     config.timeout = Duration::from_secs(180);
     config.probe_interval = Duration::from_nanos(1);
     config

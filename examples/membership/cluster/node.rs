@@ -32,8 +32,9 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> crate::Result {
     // book: swim
     let mut config = Config::new(NodeId(options.id), options.address);
+    config.trusts_network = true; // in production, set `keyring` instead
     config.probe_interval = Duration::from_millis(options.probe_ms);
-    let cluster = Cluster::start(config, &options.seed.join(","))?;
+    let cluster = Cluster::start("demo", config, &options.seed.join(","))?;
     print_line(format_args!("listening at {}", cluster.address()));
     let changes = block_on_stream(cluster.changes());
     std::thread::Builder::new().spawn(move || {

@@ -13,19 +13,22 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::routing::get;
-use quorate_resilience::http::RateLimitLayer;
+use quorate_resilience::http::{Proxies, RateLimitLayer};
 use quorate_resilience::{KeyedRateLimiter, Quota};
 use tokio::net::TcpListener;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     // book: http-limit
-    // Ten requests per hour and a burst of two, for each IP address.
+    // Ten requests per hour and a burst of two, for each IPv4 address or IPv6 network.
     let limiter = KeyedRateLimiter::new(Quota::new(10, Duration::from_secs(3_600), 2)?);
-    let limit = RateLimitLayer::new(limiter, |request| {
-        request.extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.ip())
+    // The load balancers, whose `X-Forwarded-For` is believed. `Proxies::default()` has none.
+    let proxies: Proxies = "10.0.0.0/8".parse()?;
+    let limit = RateLimitLayer::new(limiter, move |request| {
+        let peer = request.extensions.get::<ConnectInfo<SocketAddr>>()?;
+        Some(proxies.client(peer.ip(), &request.headers))
     });
-    let app = Router::new().route("/", get("hello")).layer(limit);
+    let app = Router::new().route("/", get("hello")).layer(limit.with_headers());
     // Without the address of the peer, all clients would share one quota.
     let app = app.into_make_service_with_connect_info::<SocketAddr>();
     // book: end

@@ -15,7 +15,7 @@ use quorate_harness::follow_parent;
 use quorate_transactions::two_phase::{Config, Delivery, Event, Status};
 use quorate_transactions::{TransactionId, TwoPhaseCommit, Vote};
 use quorate_transport::tcp::{self, Tcp};
-use quorate_transport::{Application, Host, Tokio, TokioTimer, drive};
+use quorate_transport::{Application, Driver, Tokio, TokioTimer, drive};
 use quorate_wal::RecordStore;
 use serde::{Deserialize, Serialize};
 
@@ -59,14 +59,14 @@ pub(super) async fn run(options: Options) -> Result {
         // that the checkpoint has survived.
         _ = core.checkpoint(last);
     }
-    let (host, handle) = Host::new(core, account, 100);
+    let (driver, handle) = Driver::new(core, account, 100);
     follow_parent(move |line| {
         _ = handle.with(move |core, account, now| {
             account.obey(core, now, &line).expect("the parent sends valid commands");
         });
     });
     // A real node passes `tcp` and `log` as they are.
-    Ok(drive(host, Traced::new(tcp), Traced::new(log), timer).await?)
+    Ok(drive(driver, Traced::new(tcp), Traced::new(log), timer).await?)
 }
 
 struct Account {

@@ -111,6 +111,10 @@ impl Cores {
     pub(super) fn set_keyring(&mut self, now: Instant, ring: Keyring) -> Result<(), ConfigError> {
         let config = Config { keyring: Some(ring), ..self.config.clone() };
         let message_bytes = config.message_bytes()?;
+        // On a host, the name is empty, and the connections of the host protect the member.
+        if !config.cluster.is_empty() {
+            config.check_protected(self.route.local)?;
+        }
         if config == self.config {
             return Ok(());
         }

@@ -1,7 +1,8 @@
 //! Runs a [`Cluster`] over the connections of a host, in place of its own UDP socket and thread.
 //!
 //! Most programs only call [`Cluster::on`] with a `quorate::Host`. The types here are for the
-//! authors of hosts: implement [`Host`], and drive an [`Agent`] with your transport and your timer.
+//! authors of hosts: implement [`ClusterHost`], and drive an [`Agent`] with your transport and your
+//! timer.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -27,7 +28,7 @@ pub use crate::swim::LEAVE_WITHIN;
 #[diagnostic::on_unimplemented(
     note = "pass a `&quorate::Host`, and turn on the feature `membership` of `quorate`"
 )]
-pub trait Host<Marker> {
+pub trait ClusterHost<Marker> {
     /// Why a member cannot start.
     type Error;
 
@@ -92,7 +93,7 @@ impl Cluster {
     /// # Errors
     ///
     /// The error of the host, if a setting is invalid or the part cannot be opened.
-    pub async fn on<H: Host<Marker>, Marker>(host: &H) -> Result<Self, H::Error> {
+    pub async fn on<H: ClusterHost<Marker>, Marker>(host: &H) -> Result<Self, H::Error> {
         host.start_member(|_| {}).await
     }
 
@@ -102,7 +103,7 @@ impl Cluster {
     /// # Errors
     ///
     /// As for `on`.
-    pub async fn on_with<H: Host<Marker>, Marker>(
+    pub async fn on_with<H: ClusterHost<Marker>, Marker>(
         host: &H,
         tune: impl FnOnce(&mut Config),
     ) -> Result<Self, H::Error> {
@@ -227,12 +228,12 @@ impl Datagram {
 }
 
 /// Returns the address by which members know `node`. That is `host_address` if it has the form
-/// `IP:port`, and otherwise an address from the discard prefix of RFC 6666.
+/// `IP:port`, and otherwise that of [`Config::without_address`].
 #[must_use]
 pub fn address_of(node: NodeId, host_address: Option<&str>) -> SocketAddr {
     match host_address.and_then(|address| address.parse().ok()) {
         Some(address) if check_address(address).is_ok() => address,
-        _ => (Ipv6Addr::from_bits((0x100 << 112) | u128::from(node.0)), 1).into(),
+        _ => Config::without_address(node).address,
     }
 }
 

@@ -18,7 +18,7 @@ use crate::{ConfigError, Keyring, NameCollision};
 #[non_exhaustive]
 pub enum NotJoined {
     /// A seed runs, but one of the two members cannot read the datagrams of the other.
-    #[error("the seed at {seed} runs, but has other keys: compare the keyrings and `Config::key`")]
+    #[error("the seed at {seed} runs, but has other keys or another cluster name: compare them")]
     WrongKey {
         /// The address of the seed.
         seed: SocketAddr,

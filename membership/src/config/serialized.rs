@@ -43,6 +43,7 @@ struct Form {
     address: SocketAddr,
     node: Option<NodeId>,
     name: Option<String>,
+    trusts_network: bool,
     key: Option<Secret<Key>>,
     keyring: Option<Secret<Keyring>>,
     metadata: Bytes,
@@ -62,6 +63,7 @@ impl Form {
             address: config.address,
             node: Some(config.node),
             name: config.name,
+            trusts_network: config.trusts_network,
             key: (config.key != [0; 16]).then_some(Secret(Key(config.key))),
             keyring: config.keyring.map(Secret),
             metadata: config.metadata,
@@ -81,6 +83,7 @@ impl Form {
             address: self.address,
             node,
             name: self.name,
+            trusts_network: self.trusts_network,
             key: self.key.map_or([0; 16], |Secret(Key(key))| key),
             keyring: self.keyring.map(|Secret(keyring)| keyring),
             metadata: self.metadata,
@@ -92,6 +95,7 @@ impl Form {
             max_members: self.max_members,
             max_packet_bytes: self.max_packet_bytes,
             forget_after: self.forget_after,
+            cluster: String::new(),
         }
     }
 }
@@ -105,6 +109,7 @@ quorate_core::serde_settings! {
     plain {
         node: Option<NodeId>,
         name: Option<String>,
+        trusts_network: bool,
         key: Option<Secret<Key>>,
         keyring: Option<Secret<Keyring>>,
         generation: u64,
@@ -116,7 +121,8 @@ quorate_core::serde_settings! {
     }
 }
 
-/// Applies the checks of `Cluster::start`, which replaces port 0 by a free port.
+/// Checks the values as `Cluster::start` does, which replaces port 0 by a free port. A key may
+/// still be set afterwards.
 fn check(mut config: Config) -> Result<(), ConfigError> {
     config.address.set_port(config.address.port().max(1));
     config.check()?;

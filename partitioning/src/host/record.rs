@@ -7,8 +7,8 @@ use quorate_core::{DecodeError, NodeId, Wire};
 
 use crate::mover::{Task, put};
 
-/// A record of a [`Host`](super::Host). Only the last record of each partition and the last
-/// [`Controller`](Self::Controller) count.
+/// A record of a [`PartitionHost`](super::PartitionHost). Only the last record of each partition
+/// and the last [`Controller`](Self::Controller) count.
 ///
 /// # Binary format
 ///

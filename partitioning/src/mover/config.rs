@@ -14,7 +14,7 @@ pub struct Config {
     /// The maximum number of concurrent moves.
     pub limit: MoveLimit,
     /// The maximum lag of a copy at which the source stops accepting writes. Its unit is that of
-    /// [`Host::copied`](crate::Host::copied). Default: 100.
+    /// [`PartitionHost::copied`](crate::PartitionHost::copied). Default: 100.
     ///
     /// With higher values, the partition accepts no writes for a longer time. With a
     /// [`serve_lease`](Self::serve_lease), the maximum is always 0.

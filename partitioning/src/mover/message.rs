@@ -7,7 +7,7 @@ use quorate_core::{DecodeError, NodeId, Wire};
 
 use crate::PartitionId;
 
-/// A message between a [`Mover`](crate::Mover) and a [`Host`](crate::Host).
+/// A message between a [`Mover`](crate::Mover) and a [`PartitionHost`](crate::PartitionHost).
 ///
 /// # Binary format
 ///
@@ -82,7 +82,7 @@ pub struct Task {
 #[expect(clippy::exhaustive_enums, reason = "an application must handle every order")]
 pub enum Order {
     /// Copy the partition from `source`, and keep copying its new writes. Call
-    /// [`copied`](crate::Host::copied) regularly.
+    /// [`copied`](crate::PartitionHost::copied) regularly.
     ///
     /// Data from an earlier epoch may be used or deleted.
     Copy {
@@ -90,7 +90,7 @@ pub enum Order {
         source: NodeId,
     },
     /// The source accepts no more writes. Copy the rest, make all of it durable, and call
-    /// [`reached`](crate::Host::reached).
+    /// [`reached`](crate::PartitionHost::reached).
     Finish {
         /// The position at which the writes end. `None`: the source is unreachable, and nothing
         /// more can be copied.
@@ -99,7 +99,7 @@ pub enum Order {
     /// Accept writes.
     Serve,
     /// Accept no new writes. Complete those that were accepted, and call
-    /// [`drained`](crate::Host::drained). Continue to serve the copy of `to`.
+    /// [`drained`](crate::PartitionHost::drained). Continue to serve the copy of `to`.
     Fence {
         /// The next owner.
         to: NodeId,

@@ -4,8 +4,9 @@ use std::num::NonZeroU32;
 
 use super::walk::Extent;
 use super::{Ring, Source, allocated, check_points};
+use crate::hash::KeyHash;
 use crate::placement::{index, number, sorted};
-use crate::{BuildError, KeyHash, Node, NodeId, Xxh3};
+use crate::{BuildError, Node, NodeId, Xxh3};
 
 /// Builds a [`Ring`]. Nodes may be given in any order.
 #[derive(Clone, Debug)]

@@ -5,8 +5,9 @@ use std::fmt;
 use quorate_core::NodeId;
 
 use super::Ring;
+use crate::hash::KeyHash;
+use crate::placement::PreferenceList;
 use crate::shares::ONE;
-use crate::{KeyHash, PreferenceList};
 
 /// The tokens after `start`, up to and including `end`.
 ///

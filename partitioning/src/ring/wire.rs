@@ -5,8 +5,9 @@ use quorate_core::{DecodeError, NodeId, Wire, take_bytes};
 use twox_hash::XxHash64;
 
 use super::{POINTS_MAX, Ring, Source};
-use crate::placement::{index, number, sorted};
-use crate::{KeyHash, Node, Weight, ZoneId};
+use crate::Node;
+use crate::hash::KeyHash;
+use crate::placement::{Weight, ZoneId, index, number, sorted};
 
 impl<H: KeyHash> Ring<H> {
     /// Decodes a ring from the start of `input`, and removes its bytes. Use this method instead of

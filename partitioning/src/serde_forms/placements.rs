@@ -9,9 +9,10 @@ use quorate_core::Wire as _;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::hash::KeyHash;
 use crate::placement::{index, sorted};
 use crate::{
-    JumpNodes, KeyHash, Maglev, Memento, Node, NodeId, Placement as _, Rendezvous, Ring, TableSize,
+    JumpNodes, Maglev, Memento, Node, NodeId, Placement as _, Rendezvous, Ring, TableSize,
 };
 
 /// The hash, and the binary format of the ring.

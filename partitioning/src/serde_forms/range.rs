@@ -5,7 +5,9 @@ use bytes::Bytes;
 use quorate_core::settings::Readable;
 use serde::{Deserialize, Serialize};
 
-use crate::{Descriptor, KeyRange, NodeId, PreferenceList, RangeEpoch, RangeId};
+use crate::placement::PreferenceList;
+use crate::range_map::{Descriptor, KeyRange, RangeEpoch};
+use crate::{NodeId, RangeId};
 
 /// `N` is the id or the name of a node.
 #[derive(Deserialize, Serialize)]

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_partitioning::quorate_core::Instant;
+use quorate_partitioning::range_map::{Descriptor, KeyRange, RangeEpoch};
+use quorate_partitioning::route_cache::Inserted;
 use quorate_partitioning::{
-    Advice, Descriptor, Inserted, KeyRange, Lookup, NodeId, RangeEpoch, RangeId, RouteCache,
-    RouteConfig, RouteRefusal,
+    Advice, Lookup, NodeId, RangeId, RouteCache, RouteConfig, RouteRefusal,
 };
 
 use super::{number, pair, rows};

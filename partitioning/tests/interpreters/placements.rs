@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use goldenscript::ArgumentConsumer;
+use quorate_partitioning::placement::PreferenceList;
 use quorate_partitioning::quorate_core::Instant;
 use quorate_partitioning::{
-    Advice, Lookup, Node, NodeId, PreferenceList, RangeId, RangeMap, Ring, RouteCache, RouteConfig,
-    RouteRefusal,
+    Advice, Lookup, Node, NodeId, RangeId, RangeMap, Ring, RouteCache, RouteConfig, RouteRefusal,
 };
 
 use super::{CommandResult, Interpreter, number, rest, setting, unknown};

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use quorate_partitioning::group::GroupAssignment;
 use quorate_partitioning::quorate_core::SplitMix64;
 use quorate_partitioning::{
-    Claim, GroupAssignment, PartitionId, Subscriber, Topic, TopicId, TopicPartition, assign,
+    Claim, PartitionId, Subscriber, Topic, TopicId, TopicPartition, assign,
 };
 
 use super::*;

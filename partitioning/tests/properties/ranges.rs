@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_partitioning::quorate_core::Instant;
+use quorate_partitioning::range_map::{Descriptor, KeyRange, MergeError};
 use quorate_partitioning::{
-    Advice, Descriptor, KeyRange, Lookup, MergeError, RangeId, RangeMap, RouteCache, RouteConfig,
-    RouteRefusal, Split, SplitConfig, SplitDecider, SplitError,
+    Advice, Lookup, RangeId, RangeMap, RouteCache, RouteConfig, RouteRefusal, Split, SplitConfig,
+    SplitDecider, SplitError,
 };
 
 use super::*;
@@ -30,7 +31,7 @@ fn change() -> impl Strategy<Value = Change> {
     ]
 }
 
-fn nodes(first: u64) -> quorate_partitioning::PreferenceList {
+fn nodes(first: u64) -> quorate_partitioning::placement::PreferenceList {
     [NodeId(first), NodeId(first + 1)].into_iter().collect()
 }
 

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use quorate_core::{Instant, NodeId, Output, OutputOf, Outputs, Protocol as _, WriteId};
 use quorate_partitioning::mover::{Order, Task};
-use quorate_partitioning::{Host, PartitionId};
+use quorate_partitioning::{PartitionHost, PartitionId};
 use quorate_sim::OpId;
 
 use super::{Member, Notice, Packet, Stored, WriteResult};
 
 #[derive(Clone, Debug)]
 pub(crate) struct HostNode {
-    pub(crate) host: Host,
+    pub(crate) host: PartitionHost,
     shards: BTreeMap<PartitionId, Shard>,
     outputs: Outputs<OutputOf<Member>>,
     writes: VecDeque<(WriteId, Written)>,
@@ -65,7 +65,12 @@ struct Follower {
 }
 
 impl HostNode {
-    pub(crate) fn new(host: Host, stored: Vec<Stored>, is_synchronous: bool, now: Instant) -> Self {
+    pub(crate) fn new(
+        host: PartitionHost,
+        stored: Vec<Stored>,
+        is_synchronous: bool,
+        now: Instant,
+    ) -> Self {
         let mut shards: BTreeMap<PartitionId, Shard> = BTreeMap::new();
         for stored in stored {
             match stored {

@@ -10,7 +10,7 @@ use mover_node::MoverNode;
 use quorate_core::{FetchId, Instant, NodeId, OutputOf, Protocol, Storage as _, WriteId};
 use quorate_partitioning::host::{self, Refusal};
 use quorate_partitioning::mover::{self, Ended, Message, Step};
-use quorate_partitioning::{Host, MoveLimit, PartitionId};
+use quorate_partitioning::{MoveLimit, PartitionHost, PartitionId};
 use quorate_sim::{
     Boot, Done, Faults, Invoked, Law, Node, Nodes, OpId, Records, Refused, Reply, Suite, System,
     World,
@@ -215,7 +215,7 @@ impl System for Cluster {
             });
             let config =
                 host::Config { serve_lease: self.serve_lease, ..host::Config::new(PARTITIONS) };
-            let host = Host::new(config, records, boot.seed(), boot.now());
+            let host = PartitionHost::new(config, records, boot.seed(), boot.now());
             let is_synchronous = self.serve_lease.is_some();
             Member::HostNode(Box::new(HostNode::new(host, stored, is_synchronous, boot.now())))
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_core::SplitMix64;
 use quorate_partitioning::mover::Config;
-use quorate_partitioning::{Host, NodeId, PartitionId};
+use quorate_partitioning::{NodeId, PartitionHost, PartitionId};
 
 use crate::cluster::Cluster;
 
@@ -57,6 +57,6 @@ pub(crate) fn run(seed: u64) -> Result<String, String> {
 
 /// Returns the nodes that accept writes of `partition`, each with its epoch.
 fn writers(cluster: &Cluster, partition: PartitionId) -> Vec<(NodeId, u64)> {
-    let epoch = |host: &Host| host.epoch(cluster.now, partition).ok();
+    let epoch = |host: &PartitionHost| host.epoch(cluster.now, partition).ok();
     cluster.hosts.iter().filter_map(|(id, host)| Some((*id, epoch(host)?))).collect()
 }

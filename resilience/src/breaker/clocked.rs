@@ -2,19 +2,24 @@
 
 use std::fmt;
 use std::num::NonZeroU16;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{BreakerError, CircuitBreaker, Config, Mode, Permit, Snapshot, State, Window};
+use quorate_core::Timer;
+
+use super::watch::Call;
+use super::{BreakerError, CircuitBreaker, Config, Mode, Snapshot, State, Ticket, Window};
+use crate::any_timer::AnyTimer;
 use crate::clock::Clock;
-use crate::system_timer::{now, random_seed};
+use crate::system_timer::random_seed;
 use crate::{ConfigError, Observer, Rejected};
 
 /// Stops calls to a callee that keeps failing: a [`CircuitBreaker`] on the system clock. Clones
 /// share one state.
 ///
-/// A call that is dropped or panics is not counted. So put timeouts inside the call: a timeout
-/// around it would hide a callee that hangs.
+/// A call that panics counts as failed. So does one that is dropped after 250 ms, such as by a
+/// timeout around it, unless another call has succeeded meanwhile: see [`Config::hung_after`].
 ///
 /// # Examples
 ///
@@ -31,7 +36,8 @@ use crate::{ConfigError, Observer, Rejected};
 #[derive(Clone)]
 pub struct Breaker {
     pub(crate) core: Arc<CircuitBreaker<AnyObserver>>,
-    clock: Clock,
+    pub(crate) clock: Clock,
+    config: Arc<Config>,
 }
 
 pub(crate) type AnyObserver = Arc<dyn Observer + Send + Sync>;
@@ -81,9 +87,16 @@ impl Breaker {
         config: Config,
         observer: impl Observer + Send + Sync + 'static,
     ) -> Result<Self, ConfigError> {
-        let observer: AnyObserver = Arc::new(observer);
-        let core = CircuitBreaker::new(Config { seed: random_seed(), ..config }, observer)?;
-        Ok(Self { core: Arc::new(core), clock: Clock::new() })
+        Self::assemble(config, Arc::new(observer), AnyTimer::default())
+    }
+
+    /// Returns a new, closed breaker with these settings, which takes its times from `timer`, such
+    /// as that of a test with virtual time.
+    #[must_use]
+    #[expect(clippy::missing_panics_doc, reason = "the settings were valid before")]
+    pub fn with_timer(self, timer: impl Timer + 'static) -> Self {
+        let observer = Arc::clone(&self.core.observer);
+        Self::assemble(*self.config, observer, AnyTimer::new(timer)).expect("they are checked")
     }
 
     /// Awaits `call` unless the breaker is open. Every error counts as a failure.
@@ -110,9 +123,9 @@ impl Breaker {
         call: impl Future<Output = Result<V, E>>,
         is_failure: impl FnOnce(&Result<V, E>) -> bool,
     ) -> Result<V, BreakerError<E>> {
-        let permit = self.acquire()?;
-        let result = call.await;
-        permit.end(now, is_failure(&result));
+        let mut admitted = Call::new(&self.core, self.admit()?, || self.clock.timer.now());
+        let result = admitted.wait_for(pin!(call)).await;
+        admitted.end(is_failure(&result));
         result.map_err(BreakerError::Inner)
     }
 
@@ -140,9 +153,9 @@ impl Breaker {
         call: impl FnOnce() -> Result<V, E>,
         is_failure: impl FnOnce(&Result<V, E>) -> bool,
     ) -> Result<V, BreakerError<E>> {
-        let permit = self.acquire()?;
+        let admitted = Call::new(&self.core, self.admit()?, || self.clock.timer.now());
         let result = call();
-        permit.end(now, is_failure(&result));
+        admitted.end(is_failure(&result));
         result.map_err(BreakerError::Inner)
     }
 
@@ -152,26 +165,34 @@ impl Breaker {
         matches!(self.snapshot().state, State::Open { .. })
     }
 
-    /// Returns the state and the counters. Times are those of [`SystemTimer`](crate::SystemTimer).
+    /// Returns the state and the counters. By default, times are those of `SystemTimer`.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
-        self.core.snapshot(now())
+        self.core.snapshot(self.clock.timer.now())
     }
 
     /// Sets the mode: see [`CircuitBreaker::set_mode`].
     pub fn set_mode(&self, mode: Mode) {
-        self.core.set_mode(now(), mode);
+        self.core.set_mode(self.clock.timer.now(), mode);
     }
 
     /// Forgets all calls: see [`CircuitBreaker::reset`].
     pub fn reset(&self) {
-        self.core.reset(now());
+        self.core.reset(self.clock.timer.now());
+    }
+
+    fn assemble(
+        config: Config,
+        observer: AnyObserver,
+        timer: AnyTimer,
+    ) -> Result<Self, ConfigError> {
+        let core = CircuitBreaker::new(Config { seed: random_seed(), ..config }, observer)?;
+        Ok(Self { core: Arc::new(core), clock: Clock::new(timer), config: Arc::new(config) })
     }
 
     #[inline]
-    fn acquire(&self) -> Result<Permit<'_, AnyObserver>, Rejected> {
-        let ticket = self.core.admit(|| self.clock.now())?;
-        Ok(Permit::new(&self.core, ticket))
+    fn admit(&self) -> Result<Ticket, Rejected> {
+        self.core.admit(|| self.clock.now())
     }
 }
 

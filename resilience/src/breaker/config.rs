@@ -23,6 +23,9 @@ pub struct Config {
     pub slow_percent: u8,
     /// The duration from which on a call is slow. Default: `None`, no call is slow.
     pub slow_after: Option<Duration>,
+    /// A call that is dropped after it has waited this long, such as by a timeout around it, counts
+    /// as failed, unless another call has succeeded meanwhile. Default: 250 ms.
+    pub hung_after: Duration,
     /// The number of probes that a half-open breaker admits: 1 or more. Default: 5.
     pub half_open_calls: u16,
     /// The condition under which the probes close the breaker.
@@ -140,6 +143,7 @@ impl Default for Config {
             failure_percent: 50,
             slow_percent: 50,
             slow_after: None,
+            hung_after: Duration::from_millis(250),
             half_open_calls: 5,
             probes: ProbeRule::Rate,
             half_open_for: Duration::from_secs(30),

@@ -28,8 +28,8 @@ pub struct Permit<'a, O: Observer = ()> {
 /// A [`Permit`] that owns its breaker, so that it can be moved to another thread or task.
 #[must_use = "a call is not counted if its permit is dropped"]
 pub struct OwnedPermit<O: Observer = ()> {
-    breaker: Arc<CircuitBreaker<O>>,
-    ticket: Option<Ticket>,
+    pub(super) breaker: Arc<CircuitBreaker<O>>,
+    pub(super) ticket: Option<Ticket>,
 }
 
 impl<'a, O: Observer> Permit<'a, O> {
@@ -51,7 +51,7 @@ impl<'a, O: Observer> Permit<'a, O> {
     }
 
     #[inline]
-    pub(super) fn end(self, now: impl FnOnce() -> Instant, failed: bool) {
+    fn end(self, now: impl FnOnce() -> Instant, failed: bool) {
         let this = ManuallyDrop::new(self);
         this.breaker.finish(this.ticket, now, Some(failed));
     }
@@ -72,38 +72,7 @@ impl<O: Observer> OwnedPermit<O> {
         self.end(now, Some(true));
     }
 
-    /// Measures the call from `now` on, and not from when the permit was acquired. If the state has
-    /// changed since, this acquires a new permit.
-    #[cfg(feature = "tower")]
-    pub(crate) fn begin(mut self, now: Instant) -> Result<Self, crate::Rejected> {
-        let generation = self.breaker.word().generation();
-        match &mut self.ticket {
-            Some(ticket) if ticket.generation == generation => ticket.started = now,
-            _ => return self.breaker.acquire_owned(now),
-        }
-        Ok(self)
-    }
-
-    /// Reports the success of a probe whose call goes on, and returns a permit for the rest of the
-    /// call if that closes the breaker. A permit that is no probe is returned unchanged.
-    #[cfg(feature = "http")]
-    pub(crate) fn pass_probe(mut self, now: impl FnOnce() -> Instant) -> Option<Self> {
-        use super::Stage;
-
-        let word = self.breaker.word();
-        if word.stage() != Stage::HalfOpen || word.generation() != self.ticket?.generation {
-            return Some(self);
-        }
-
-        let now = now();
-        self.end(now, Some(false));
-        if self.breaker.word().stage() != Stage::Closed {
-            return None;
-        }
-        self.breaker.acquire_owned(now).ok()
-    }
-
-    fn end(&mut self, now: Instant, failed: Option<bool>) {
+    pub(super) fn end(&mut self, now: Instant, failed: Option<bool>) {
         if let Some(ticket) = self.ticket.take() {
             self.breaker.finish(ticket, || now, failed);
         }

@@ -66,6 +66,7 @@ pub(super) struct Rules {
     probes: ProbeRule,
     /// `u64::MAX` if no call counts as slow.
     slow_after: u64,
+    pub(super) hung_after: Duration,
     half_open_for: u64,
     open_for: u64,
     open_for_max: u64,
@@ -82,6 +83,7 @@ impl Rules {
             jitter_percent: config.jitter_percent,
             probes: config.probes,
             slow_after: config.slow_after.map_or(u64::MAX, nanos),
+            hung_after: config.hung_after,
             half_open_for: nanos(config.half_open_for),
             open_for: nanos(config.open_for),
             open_for_max: nanos(config.open_for_max),

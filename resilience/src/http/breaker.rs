@@ -3,11 +3,12 @@
 use std::task::{Context, Poll};
 
 use http::{Request, Response};
+use quorate_core::Timer as _;
 use tower_layer::Layer;
 use tower_service::Service;
 
+use super::response::admit;
 use super::{ResponseBody, ResponseFuture};
-use crate::system_timer::now;
 use crate::{Breaker, Rejected};
 
 /// Answers 503 with `Retry-After`, or `UNAVAILABLE` for gRPC, while a [`Breaker`] is open.
@@ -17,7 +18,8 @@ use crate::{Breaker, Rejected};
 ///
 /// An HTTP response counts when its head arrives. A gRPC response counts when its status is read,
 /// usually from the trailers, and fails if it ends without one. As the probe of a half-open
-/// breaker, it succeeds with its first message. Calls that are dropped earlier are not counted.
+/// breaker, it succeeds with its first message. A call that is dropped before its head arrives
+/// counts only if it has [hung](crate::breaker::Config::hung_after).
 ///
 /// The breaker covers all requests of the service, so use one for each callee. The
 /// [module](super) has an example.
@@ -74,14 +76,14 @@ where
         }
 
         // An open breaker fails fast, even if the inner service is stuck.
-        self.rejected = self.breaker.core.acquire(now()).err();
+        self.rejected = self.breaker.core.acquire(self.breaker.clock.timer.now()).err();
         if self.rejected.is_some() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let permit = match self.rejected.take() {
             Some(rejected) => Err(rejected),
-            None => self.breaker.core.acquire_owned(now()),
+            None => admit(&self.breaker),
         };
 
         match permit {

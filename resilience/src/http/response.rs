@@ -10,10 +10,11 @@ use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 
 use super::grpc;
-use crate::breaker::{AnyObserver, OwnedPermit};
+use super::quota_headers::QuotaHeaders;
+use crate::any_timer::AnyTimer;
+use crate::breaker::{AnyObserver, WatchedPermit};
 use crate::config::nanos;
-use crate::system_timer::now;
-use crate::{Reason, Rejected};
+use crate::{Breaker, Reason, Rejected};
 
 pin_project! {
     /// A call of a [`BreakerService`](super::BreakerService) or a
@@ -22,6 +23,7 @@ pin_project! {
     pub struct ResponseFuture<F> {
         #[pin]
         state: State<F>,
+        quota: Option<QuotaHeaders>,
     }
 }
 
@@ -45,15 +47,20 @@ pin_project! {
     }
 }
 
-type Permit = OwnedPermit<AnyObserver>;
+type Permit = WatchedPermit<AnyTimer, AnyObserver>;
 
 impl<F> ResponseFuture<F> {
     pub(super) const fn admitted(call: F, permit: Option<Permit>) -> Self {
-        Self { state: State::Admitted { call, permit } }
+        Self { state: State::Admitted { call, permit }, quota: None }
     }
 
     pub(super) fn rejected(rejected: Rejected, request: &HeaderMap) -> Self {
-        Self { state: State::Rejected { rejected, is_grpc: grpc::is_grpc(request) } }
+        Self { state: State::Rejected { rejected, is_grpc: grpc::is_grpc(request) }, quota: None }
+    }
+
+    /// Adds these headers to the response.
+    pub(super) fn with_quota(self, quota: Option<QuotaHeaders>) -> Self {
+        Self { quota, ..self }
     }
 }
 
@@ -61,26 +68,48 @@ impl<F: Future<Output = Result<Response<B>, E>>, B, E> Future for ResponseFuture
     type Output = Result<Response<ResponseBody<B>>, E>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let (call, permit) = match self.project().state.project() {
-            StateOf::Admitted { call, permit } => (call, permit),
-            StateOf::Rejected { rejected, is_grpc } => {
-                return Poll::Ready(Ok(rejection(*rejected, *is_grpc)));
-            }
+        let this = self.project();
+        let mut response = match this.state.project() {
+            StateOf::Admitted { call, permit } => ready!(poll_call(call, permit, cx))?,
+            StateOf::Rejected { rejected, is_grpc } => rejection(*rejected, *is_grpc),
         };
-
-        let result = ready!(call.poll(cx));
-        match &result {
-            Err(_) => report(permit, true),
-            // An inner guard has answered, so the callee was not asked.
-            Ok(response) if response.extensions().get::<Rejected>().is_some() => *permit = None,
-            // The body takes the permit.
-            Ok(response) if has_status_in_trailers(response) => {}
-            Ok(response) => report(permit, is_failure(response)),
+        if let Some(quota) = this.quota {
+            quota.write(response.headers_mut());
         }
-
-        let wrap = |body| ResponseBody { inner: Some(body), permit: permit.take() };
-        Poll::Ready(result.map(|response| response.map(wrap)))
+        Poll::Ready(Ok(response))
     }
+}
+
+/// Polls an admitted call, and reports its result with the permit in `slot`.
+fn poll_call<B, E>(
+    call: Pin<&mut impl Future<Output = Result<Response<B>, E>>>,
+    slot: &mut Option<Permit>,
+    cx: &mut Context<'_>,
+) -> Poll<Result<Response<ResponseBody<B>>, E>> {
+    // If the call panics, the permit is dropped while the thread unwinds.
+    let mut permit = slot.take();
+    let Poll::Ready(result) = call.poll(cx) else {
+        *slot = permit;
+        return Poll::Pending;
+    };
+
+    match &result {
+        Err(_) => report(&mut permit, Some(true)),
+        // An inner guard has answered, so the callee was not asked.
+        Ok(response) if response.extensions().get::<Rejected>().is_some() => {
+            report(&mut permit, None);
+        }
+        // The body takes the permit.
+        Ok(response) if has_status_in_trailers(response) => {
+            if let Some(permit) = &mut permit {
+                permit.note_answer();
+            }
+        }
+        Ok(response) => report(&mut permit, Some(is_failure(response))),
+    }
+
+    let wrap = |body| ResponseBody { inner: Some(body), permit };
+    Poll::Ready(result.map(|response| response.map(wrap)))
 }
 
 impl<B> Default for ResponseBody<B> {
@@ -104,13 +133,13 @@ impl<B: Body> Body for ResponseBody<B> {
         match &next {
             Some(Ok(frame)) => match frame.trailers_ref() {
                 Some(trailers) => {
-                    report(this.permit, grpc::code(trailers).is_none_or(grpc::is_failure));
+                    report(this.permit, Some(grpc::code(trailers).is_none_or(grpc::is_failure)));
                 }
                 // A healthy stream may last for days, and must not keep the breaker half-open.
-                None => *this.permit = this.permit.take().and_then(|permit| permit.pass_probe(now)),
+                None => *this.permit = this.permit.take().and_then(Permit::pass_probe),
             },
             // If the permit is still here, the stream has ended without a status.
-            Some(Err(_)) | None => report(this.permit, true),
+            Some(Err(_)) | None => report(this.permit, Some(true)),
         }
         Poll::Ready(next)
     }
@@ -135,9 +164,16 @@ fn has_status_in_trailers<B>(response: &Response<B>) -> bool {
     response.status() == StatusCode::OK && grpc::is_grpc(headers) && grpc::code(headers).is_none()
 }
 
-pub(super) fn report(permit: &mut Option<Permit>, has_failed: bool) {
-    let Some(permit) = permit.take() else { return };
-    if has_failed { permit.failure(now()) } else { permit.success(now()) }
+/// Returns the permit for a call that begins now.
+pub(super) fn admit(breaker: &Breaker) -> Result<Permit, Rejected> {
+    Permit::acquire(&breaker.core, breaker.clock.timer.clone()).map(Permit::begin)
+}
+
+/// Records whether the call has failed. `None` means that it says nothing about the callee.
+pub(super) fn report(permit: &mut Option<Permit>, failed: Option<bool>) {
+    if let Some(permit) = permit.take() {
+        permit.end(failed);
+    }
 }
 
 fn rejection<B: Default>(rejected: Rejected, is_grpc: bool) -> Response<B> {

@@ -7,12 +7,14 @@ use std::time::Duration;
 use http::request::Parts;
 use http::{Request, Response};
 use http_body::Body;
+use quorate_core::Timer;
 use tower_layer::Layer;
 use tower_service::Service;
 
 use super::rules::Rules;
 use super::{BoxError, BoxFuture, ReplayBody};
 use crate::Backoff;
+use crate::any_timer::AnyTimer;
 use crate::retry::Budget;
 
 /// Repeats failed HTTP and gRPC requests. The caller gets the last response or error.
@@ -108,10 +110,18 @@ impl<B> RetryLayer<B> {
     }
 
     /// Limits the retries to those that `budget` permits. Its other users must take their times
-    /// from [`SystemTimer`](crate::SystemTimer). Default: no budget.
+    /// from the same timer. Default: no budget.
     #[must_use]
     pub fn with_budget(mut self, budget: Arc<Budget>) -> Self {
         Arc::make_mut(&mut self.rules).budget = Some(budget);
+        self
+    }
+
+    /// Pauses on `timer`, such as that of a test with virtual time. Default:
+    /// [`SystemTimer`](crate::SystemTimer).
+    #[must_use]
+    pub fn with_timer(mut self, timer: impl Timer + 'static) -> Self {
+        Arc::make_mut(&mut self.rules).timer = AnyTimer::new(timer);
         self
     }
 }

@@ -11,10 +11,9 @@ use http::{HeaderMap, Request, Response, StatusCode};
 use http_body::Body;
 use tower_service::Service;
 
-use super::response::{is_failure, report};
+use super::response::{admit, is_failure, report};
 use super::rules::Rules;
 use super::{BoxError, BoxFuture, ReplayBody, RetryLayer};
-use crate::system_timer::now;
 use crate::{Breaker, Error};
 
 /// Adds the retries of a [`RetryLayer`], and optionally a [`Breaker`], to a client of reqwest.
@@ -170,7 +169,7 @@ impl<R: Send + 'static, E: Send + 'static> Service<Request<ReplayBody>> for Send
 
     fn call(&mut self, request: Request<ReplayBody>) -> Self::Future {
         let call = (self.send)(request);
-        let permit = self.breaker.as_ref().map(|breaker| breaker.core.acquire_owned(now()));
+        let permit = self.breaker.as_ref().map(admit);
         let is_permanent = self.is_permanent;
 
         Box::pin(async move {
@@ -184,10 +183,13 @@ impl<R: Send + 'static, E: Send + 'static> Service<Request<ReplayBody>> for Send
             };
 
             match call.await {
-                // The permit is dropped: this says nothing about the server.
-                Err(error) if is_permanent(&error) => Ok(Response::new(Err(Error::Inner(error)))),
+                // This says nothing about the server.
+                Err(error) if is_permanent(&error) => {
+                    report(&mut permit, None);
+                    Ok(Response::new(Err(Error::Inner(error))))
+                }
                 result => {
-                    report(&mut permit, result.as_ref().map_or(true, is_failure));
+                    report(&mut permit, Some(result.as_ref().map_or(true, is_failure)));
                     Ok(result?.map(Ok))
                 }
             }

@@ -10,18 +10,21 @@ use std::time::Duration;
 use http::header::{DATE, RETRY_AFTER};
 use http::request::Parts;
 use http::{HeaderMap, Request, Response};
+use quorate_core::Timer as _;
 use tower_service::Service;
 
 use super::kept_body::KeptBody;
 use super::{ReplayBody, grpc};
+use crate::any_timer::AnyTimer;
 use crate::retry::{Budget, Retry};
-use crate::system_timer::{now, sleep, wall};
+use crate::system_timer::wall;
 use crate::{Backoff, Reason, Rejected};
 
 /// The settings of a [`RetryLayer`](super::RetryLayer), whose methods describe them.
 #[derive(Clone)]
 pub(super) struct Rules {
     pub(super) backoff: Backoff,
+    pub(super) timer: AnyTimer,
     pub(super) budget: Option<Arc<Budget>>,
     pub(super) max_body_bytes: usize,
     pub(super) max_retry_after: Duration,
@@ -34,6 +37,7 @@ impl Rules {
     pub(super) fn new(backoff: Backoff) -> Self {
         Self {
             backoff,
+            timer: AnyTimer::default(),
             budget: None,
             max_body_bytes: 1 << 20,
             max_retry_after: Duration::from_secs(30),
@@ -53,6 +57,7 @@ impl Rules {
     where
         S: Service<Request<B>, Response = Response<R>>,
     {
+        let now = || self.timer.now();
         if let Some(budget) = &self.budget {
             budget.deposit(now());
         }
@@ -74,7 +79,7 @@ impl Rules {
         {
             let tries = tries.get_or_insert_with(|| Retry::with_backoff(&self.backoff, deadline));
             match tries.pause_after(now(), Some(requested), self.budget.as_deref()) {
-                Some(pause) => sleep(pause).await,
+                Some(pause) => self.timer.sleep_until(now() + pause).await,
                 None => break,
             }
 

@@ -6,11 +6,14 @@ use std::{fmt, mem};
 
 use http::request::Parts;
 use http::{Request, Response};
+use quorate_core::Timer;
 use tower_layer::Layer;
 use tower_service::Service;
 
+use super::tariff::Tariff;
 use super::{BoxFuture, ResponseBody, ResponseFuture};
-use crate::SharedLimiter;
+use crate::rate::Remaining;
+use crate::{Quota, Rejected, SharedLimiter};
 
 /// Answers like [`RateLimitLayer`](super::RateLimitLayer), with the quotas of a [`SharedLimiter`].
 ///
@@ -27,16 +30,17 @@ use crate::SharedLimiter;
 /// use quorate_resilience::rate::shared::MemoryStore;
 /// use quorate_resilience::{Quota, SharedLimiter};
 ///
-/// let limiter = SharedLimiter::new(MemoryStore::new(), Quota::per_second(10));
+/// let limiter = SharedLimiter::new("api", MemoryStore::new(), Quota::per_second(10))?;
 /// let limit = SharedLimitLayer::new(limiter, |request| request.headers.get("x-tenant").cloned());
+/// # Ok::<(), quorate_resilience::ConfigError>(())
 /// ```
 #[derive(Clone)]
 pub struct SharedLimitLayer {
-    limiter: SharedLimiter,
-    key: Arc<KeyOf>,
+    check: Arc<Check>,
+    tariff: Tariff,
 }
 
-type KeyOf = dyn Fn(&Parts) -> Vec<u8> + Send + Sync;
+type Check = dyn Fn(&Parts, Quota, u32) -> BoxFuture<Result<Remaining, Rejected>> + Send + Sync;
 
 /// A service under a [`SharedLimitLayer`].
 #[derive(Clone, Debug)]
@@ -52,11 +56,37 @@ impl SharedLimitLayer {
     /// Choose a key that clients cannot change at will: each new key has a full burst, and costs a
     /// request to the store.
     pub fn new<K: AsRef<[u8]>>(
-        limiter: SharedLimiter,
+        limiter: SharedLimiter<impl Timer + 'static>,
         key: impl Fn(&Parts) -> Option<K> + Send + Sync + 'static,
     ) -> Self {
-        let key = move |head: &Parts| key(head).map_or_else(Vec::new, |key| key.as_ref().to_vec());
-        Self { limiter, key: Arc::new(key) }
+        let tariff = Tariff::new(limiter.quota());
+        let check = move |head: &Parts, quota, cost| -> BoxFuture<_> {
+            let key = key(head).map_or_else(Vec::new, |key| key.as_ref().to_vec());
+            let limiter = limiter.clone();
+            Box::pin(async move { Ok(limiter.check_with(key, quota, cost).await?) })
+        };
+        Self { check: Arc::new(check), tariff }
+    }
+
+    /// Like [`RateLimitLayer::quota`](super::RateLimitLayer::quota).
+    #[must_use]
+    pub fn quota(mut self, quota: impl Fn(&Parts) -> Quota + Send + Sync + 'static) -> Self {
+        self.tariff.quota = Arc::new(quota);
+        self
+    }
+
+    /// Like [`RateLimitLayer::cost`](super::RateLimitLayer::cost).
+    #[must_use]
+    pub fn cost(mut self, cost: impl Fn(&Parts) -> u32 + Send + Sync + 'static) -> Self {
+        self.tariff.cost = Arc::new(cost);
+        self
+    }
+
+    /// Like [`RateLimitLayer::with_headers`](super::RateLimitLayer::with_headers).
+    #[must_use]
+    pub const fn with_headers(mut self) -> Self {
+        self.tariff.has_headers = true;
+        self
     }
 }
 
@@ -70,7 +100,7 @@ impl<S> Layer<S> for SharedLimitLayer {
 
 impl fmt::Debug for SharedLimitLayer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SharedLimitLayer").field("limiter", &self.limiter).finish_non_exhaustive()
+        f.debug_struct("SharedLimitLayer").finish_non_exhaustive()
     }
 }
 
@@ -89,17 +119,23 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let (head, body) = request.into_parts();
-        let key = (self.layer.key)(&head);
-        let limiter = self.layer.limiter.clone();
+        let tariff = self.layer.tariff.clone();
+        let quota = (tariff.quota)(&head);
+        let checking = (self.layer.check)(&head, quota, (tariff.cost)(&head));
+
         // A clone lacks the capacity that `poll_ready` has reserved.
         let clone = self.inner.clone();
         let mut ready = mem::replace(&mut self.inner, clone);
 
         Box::pin(async move {
-            if let Err(error) = limiter.check(key).await {
-                return ResponseFuture::<S::Future>::rejected(error.into(), &head.headers).await;
-            }
-            ResponseFuture::admitted(ready.call(Request::from_parts(head, body)), None).await
+            let checked = checking.await;
+            let response = match checked {
+                Ok(_) => {
+                    ResponseFuture::admitted(ready.call(Request::from_parts(head, body)), None)
+                }
+                Err(rejected) => ResponseFuture::rejected(rejected, &head.headers),
+            };
+            response.with_quota(tariff.headers(quota, &checked)).await
         })
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_core::Instant;
 
-use super::{NotUntil, Quota};
+use super::{NotUntil, Quota, Remaining};
 use crate::config::nanos;
 use crate::sync::{AtomicU64, Mutex, Ordering};
 
@@ -178,6 +178,12 @@ impl Gcra {
         drop(changing);
     }
 
+    /// Returns the part of the burst that is left.
+    pub(super) fn remaining(&self, now: Instant) -> Remaining {
+        let pace = self.pace();
+        pace.remaining(self.arrival.load(Ordering::Relaxed), pace.ticks(now))
+    }
+
     /// Moves `arrival` forward by `cells`, and returns its old and its new value.
     #[inline]
     fn take(
@@ -243,6 +249,19 @@ impl Pace {
         // least if the quota changes.
         let fits = |scale: &u64| (quota.per * scale).is_multiple_of(quota.cells.into());
         Self::scaled(quota, (5..=8).rev().find(fits).unwrap_or(8))
+    }
+
+    /// Returns the pace of another quota, in the same ticks.
+    pub(super) fn of(self, quota: Quota) -> Self {
+        Self::scaled(quota, self.scale)
+    }
+
+    /// Returns what is left of the burst. Both times are in ticks.
+    pub(super) fn remaining(self, arrival: u64, now: u64) -> Remaining {
+        let lead = arrival.saturating_sub(now);
+        let cells = self.tolerance.saturating_sub(lead) / self.interval;
+        let full_in = Duration::from_nanos(lead.div_ceil(self.scale));
+        Remaining { cells: u32::try_from(cells).unwrap_or(u32::MAX), full_in }
     }
 
     fn scaled(quota: Quota, scale: u64) -> Self {

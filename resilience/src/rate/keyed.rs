@@ -44,7 +44,7 @@ use crate::sync::{AtomicU64, Mutex, Ordering};
 /// # Ok::<(), quorate_resilience::ConfigError>(())
 /// ```
 pub struct Keyed<K: ?Sized> {
-    pace: Pace,
+    pub(super) pace: Pace,
     /// A hasher to which the seed has been written.
     hasher: DefaultHasher,
     max_keys: u64,
@@ -101,7 +101,7 @@ impl<K: Hash + ?Sized> Keyed<K> {
     /// [`KeyedError::NotUntil`] if there are not enough, and [`KeyedError::Full`] if there is no
     /// room for a new key. No cells are taken then.
     pub fn check(&self, now: Instant, key: &K, cells: u32) -> Result<(), KeyedError> {
-        self.check_hash(now, self.hash_of(key), cells)
+        self.check_hash(now, self.hash_of(key), self.pace, cells).map(drop)
     }
 
     /// Takes `cells` of the key with `hash`. If there is no room for a new key, it replaces the key
@@ -111,11 +111,12 @@ impl<K: Hash + ?Sized> Keyed<K> {
         &self,
         now: Instant,
         hash: u64,
+        pace: Pace,
         cells: u32,
-    ) -> Result<(), NotUntil> {
+    ) -> Result<u64, NotUntil> {
         loop {
-            match self.check_hash(now, hash, cells) {
-                Ok(()) => return Ok(()),
+            match self.check_hash(now, hash, pace, cells) {
+                Ok(arrival) => return Ok(arrival),
                 Err(KeyedError::NotUntil(error)) => return Err(error),
                 Err(KeyedError::Full) => self.evict(),
             }
@@ -129,27 +130,35 @@ impl<K: Hash + ?Sized> Keyed<K> {
         hasher.finish()
     }
 
+    /// Takes `cells` at `pace`, which has the ticks of this table. Returns the new arrival.
     #[inline]
-    pub(super) fn check_hash(&self, now: Instant, hash: u64, cells: u32) -> Result<(), KeyedError> {
-        let now = self.pace.ticks(now);
+    pub(super) fn check_hash(
+        &self,
+        now: Instant,
+        hash: u64,
+        pace: Pace,
+        cells: u32,
+    ) -> Result<u64, KeyedError> {
+        let now = pace.ticks(now);
         // Choose the part by bits in the middle: its hash table uses the lowest and the highest.
         let part = &self.parts[usize::from(hash.to_le_bytes()[4]) % PARTS];
         if let Some(arrival) = part.lock().arrivals.get_mut(&hash) {
-            *arrival = self.pace.take(*arrival, now, cells, 0)?;
-            return Ok(());
+            *arrival = pace.take(*arrival, now, cells, 0)?;
+            return Ok(*arrival);
         }
-        let next = self.pace.take(0, now, cells, 0)?;
+
+        let next = pace.take(0, now, cells, 0)?;
         self.make_room(now)?;
         let mut part = part.lock();
         if let Some(arrival) = part.arrivals.get_mut(&hash) {
             // Another thread has inserted the same key in the meantime.
             self.count.fetch_sub(1, Ordering::Relaxed);
-            *arrival = self.pace.take(*arrival, now, cells, 0)?;
-        } else {
-            part.arrivals.insert(hash, next);
-            part.order.push(Reverse((next, hash)));
+            *arrival = pace.take(*arrival, now, cells, 0)?;
+            return Ok(*arrival);
         }
-        Ok(())
+        part.arrivals.insert(hash, next);
+        part.order.push(Reverse((next, hash)));
+        Ok(next)
     }
 
     /// Counts one more key. If there are `max_keys` already, this removes one whose time has

@@ -3,17 +3,21 @@
 use std::hash::Hash;
 use std::sync::Arc;
 
-use quorate_core::Instant;
+use quorate_core::{Instant, Timer};
 
-use super::{Keyed, KeyedError, Quota};
+use super::gcra::Pace;
+use super::queues::Queues;
+use super::{Keyed, KeyedError, NotUntil, Quota, Remaining};
+use crate::any_timer::AnyTimer;
 use crate::clock::Clock;
-use crate::system_timer::{random_seed, sleep, sleep_blocking};
+use crate::system_timer::{random_seed, sleep_blocking};
 use crate::{ConfigError, Rejected};
 
 /// Gives each key its own quota: a [`Keyed`] on the system clock. Clones share one state.
 ///
 /// Keys are compared by a hash with a random seed. Use one type of key: `String` and `&str` hash
-/// alike, but `7_u32` and `7_u64` do not.
+/// alike, but `7_u32` and `7_u64` do not. For the address of a client, take a
+/// [`ClientKey`](super::ClientKey).
 ///
 /// Memory is bounded, and needs no cleanup. A key stays in the table until it has its whole burst
 /// again, so the limit is exact while the active keys fit. Further keys share an overflow table of
@@ -23,12 +27,17 @@ use crate::{ConfigError, Rejected};
 /// # Examples
 ///
 /// ```
-/// use quorate_resilience::KeyedRateLimiter;
+/// use quorate_resilience::{KeyedRateLimiter, Quota};
 ///
 /// let limiter = KeyedRateLimiter::per_minute(1);
 /// assert!(limiter.check("ada").is_ok());
 /// assert!(limiter.check("ada").is_err());
 /// assert!(limiter.check("bob").is_ok());
+///
+/// // A quota from the customer's plan, and a call that costs 20.
+/// let remaining = limiter.check_with("eve", Quota::per_minute(100), 20)?;
+/// assert_eq!(remaining.cells, 80);
+/// # Ok::<(), quorate_resilience::Rejected>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct KeyedRateLimiter {
@@ -37,11 +46,14 @@ pub struct KeyedRateLimiter {
 
 #[derive(Debug)]
 struct Shared {
+    quota: Quota,
+    max_keys: u32,
     limits: Keyed<()>,
     /// Only this table replaces active keys. If `limits` did, clients that call in turn would
     /// replace each other, and a single key too many would lift the limits of all.
     overflow: Keyed<()>,
     clock: Clock,
+    queues: Queues,
 }
 
 impl KeyedRateLimiter {
@@ -80,9 +92,22 @@ impl KeyedRateLimiter {
     ///
     /// [`ConfigError`] if `max_keys` is 0.
     pub fn with_max_keys(quota: Quota, max_keys: u32) -> Result<Self, ConfigError> {
-        let limits = Keyed::new(quota, max_keys, random_seed())?;
-        let overflow = Keyed::new(quota, max_keys.div_ceil(4), random_seed())?;
-        Ok(Self { shared: Arc::new(Shared { limits, overflow, clock: Clock::new() }) })
+        Self::assemble(quota, max_keys, AnyTimer::default())
+    }
+
+    /// Returns a new limit with these settings, which takes its times from `timer`, such as that of
+    /// a test with virtual time. Blocking calls still sleep.
+    #[must_use]
+    #[expect(clippy::missing_panics_doc, reason = "the settings were valid before")]
+    pub fn with_timer(self, timer: impl Timer + 'static) -> Self {
+        let Shared { quota, max_keys, .. } = *self.shared;
+        Self::assemble(quota, max_keys, AnyTimer::new(timer)).expect("they are checked")
+    }
+
+    /// Returns the quota of the calls that name none.
+    #[must_use]
+    pub fn quota(&self) -> Quota {
+        self.shared.quota
     }
 
     /// Admits one call if the quota of `key` allows it now.
@@ -102,38 +127,99 @@ impl KeyedRateLimiter {
     /// [`Rejected`]. It has no time to wait if `cells` exceeds the burst.
     #[inline]
     pub fn check_n(&self, key: impl Hash, cells: u32) -> Result<(), Rejected> {
-        self.check_at(self.shared.clock.now(), key, cells)
+        let Shared { limits, clock, .. } = &*self.shared;
+        self.take(clock.now(), limits.hash_of(key), limits.pace, cells)?;
+        Ok(())
     }
 
-    #[inline]
+    /// Like [`check_n`](Self::check_n), with a `quota` for this key, which may change from call to
+    /// call. A key has a separate bucket for each quota, so a change gives it one further burst.
+    ///
+    /// # Errors
+    ///
+    /// [`Rejected`]. It has no time to wait if `cells` exceeds the burst.
+    pub fn check_with(
+        &self,
+        key: impl Hash,
+        quota: Quota,
+        cells: u32,
+    ) -> Result<Remaining, Rejected> {
+        Ok(self.check_at(self.shared.clock.now(), key, quota, cells)?)
+    }
+
+    /// Waits until one call of `key` is admitted. The futures of a key wait in the order of their
+    /// arrival, and a dropped one uses none of the quota.
+    ///
+    /// Waiting keeps the limit of another service. With `per_second(10)`, the calls of a key are
+    /// spread evenly, so that no second has more than 10. Only a [`Quota`] whose burst differs from
+    /// its cells admits that burst at once.
+    pub async fn until_ready(&self, key: impl Hash) {
+        self.until_ready_with(key, self.shared.quota).await;
+    }
+
+    /// Like [`until_ready`](Self::until_ready), with a `quota` as for
+    /// [`check_with`](Self::check_with).
+    pub async fn until_ready_with(&self, key: impl Hash, quota: Quota) {
+        let Shared { limits, clock, queues, .. } = &*self.shared;
+        let hash = self.hash_of(key, quota);
+        let pace = limits.pace.of(quota.spread());
+        let check = || self.take(clock.now(), hash, pace, 1).map(drop);
+
+        // Without waiting futures, this call overtakes none.
+        if !queues.is_empty() || check().is_err() {
+            queues.wait(hash, clock, check).await;
+        }
+    }
+
+    /// Blocks the thread until one call of `key` is admitted. Threads are admitted in any order.
+    pub fn until_ready_blocking(&self, key: impl Hash) {
+        let Shared { quota, limits, clock, .. } = &*self.shared;
+        let hash = limits.hash_of(key);
+        let pace = limits.pace.of(quota.spread());
+        while let Err(not_until) = self.take(clock.now(), hash, pace, 1) {
+            sleep_blocking(not_until.wait().unwrap_or_default());
+        }
+    }
+
     pub(super) fn check_at(
         &self,
         now: Instant,
         key: impl Hash,
+        quota: Quota,
         cells: u32,
-    ) -> Result<(), Rejected> {
-        let Shared { limits, overflow, .. } = &*self.shared;
+    ) -> Result<Remaining, NotUntil> {
+        let pace = self.shared.limits.pace.of(quota);
+        let arrival = self.take(now, self.hash_of(key, quota), pace, cells)?;
+        Ok(pace.remaining(arrival, pace.ticks(now)))
+    }
+
+    fn assemble(quota: Quota, max_keys: u32, timer: AnyTimer) -> Result<Self, ConfigError> {
+        let shared = Shared {
+            quota,
+            max_keys,
+            limits: Keyed::new(quota, max_keys, random_seed())?,
+            overflow: Keyed::new(quota, max_keys.div_ceil(4), random_seed())?,
+            clock: Clock::new(timer),
+            queues: Queues::new(),
+        };
+        Ok(Self { shared: Arc::new(shared) })
+    }
+
+    /// In a common bucket, the debt of a daily quota would block a quota per second for a day.
+    fn hash_of(&self, key: impl Hash, quota: Quota) -> u64 {
+        let limits = &self.shared.limits;
         let hash = limits.hash_of(key);
-
-        match limits.check_hash(now, hash, cells) {
-            Ok(()) => Ok(()),
-            Err(KeyedError::NotUntil(error)) => Err(error.into()),
-            Err(KeyedError::Full) => Ok(overflow.check_evicting(now, hash, cells)?),
-        }
+        if quota == self.shared.quota { hash } else { limits.hash_of((hash, quota)) }
     }
 
-    /// Waits until one call of `key` is admitted. Futures are admitted in any order, and a dropped
-    /// one uses none of the quota.
-    pub async fn until_ready(&self, key: impl Hash) {
-        while let Err(rejected) = self.check(&key) {
-            sleep(rejected.retry_after.unwrap_or_default()).await;
-        }
-    }
-
-    /// Blocks the thread until one call of `key` is admitted.
-    pub fn until_ready_blocking(&self, key: impl Hash) {
-        while let Err(rejected) = self.check(&key) {
-            sleep_blocking(rejected.retry_after.unwrap_or_default());
+    /// Takes `cells` from the bucket with `hash`, and returns its new arrival.
+    #[inline]
+    fn take(&self, now: Instant, hash: u64, pace: Pace, cells: u32) -> Result<u64, NotUntil> {
+        let Shared { limits, overflow, .. } = &*self.shared;
+        match limits.check_hash(now, hash, pace, cells) {
+            Ok(arrival) => Ok(arrival),
+            Err(KeyedError::NotUntil(error)) => Err(error),
+            Err(KeyedError::Full) => overflow.check_evicting(now, hash, pace, cells),
         }
     }
 }

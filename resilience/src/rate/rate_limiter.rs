@@ -1,18 +1,24 @@
-//! The ready-to-use rate limiter. It adds the system clock and a queue of waiting callers to the
-//! token bucket `Gcra`.
+//! The ready-to-use rate limiter. It adds a clock and a queue of waiting callers to the cores.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use super::{Gcra, Quota};
+use quorate_core::{Instant, Timer};
+
+use super::queues::Queues;
+use super::{Gcra, NotUntil, Quota, SlidingWindow};
+use crate::Rejected;
+use crate::any_timer::AnyTimer;
 use crate::clock::Clock;
-use crate::sync::{AtomicU64, Ordering};
-use crate::system_timer::{sleep, sleep_blocking};
-use crate::{Bulkhead, Rejected, SystemTimer};
+use crate::system_timer::sleep_blocking;
 
-/// Limits the rate of calls: a [`Gcra`] on the system clock. Clones share one quota.
+/// Limits the rate of calls. Clones share one quota.
 ///
-/// In any period, it admits at most the burst plus the rate for that period. So `per_second(10)`
-/// admits 10 calls at once, and then one every 100 ms. A [`Quota`] can have a smaller burst.
+/// [`check`](Self::check) protects your own service with a token bucket: `per_second(10)` admits 10
+/// calls at once, and then one every 100 ms.
+///
+/// [`until_ready`](Self::until_ready) keeps the limit of another service: at most 10 calls in any
+/// second. From the first wait on, the limiter is therefore a [`SlidingWindow`], for checks too.
+/// Only a [`Quota`] whose burst differs from its cells remains a token bucket.
 ///
 /// # Examples
 ///
@@ -33,14 +39,12 @@ pub struct RateLimiter {
 
 #[derive(Debug)]
 struct Shared {
-    limit: Gcra,
+    quota: Quota,
+    bucket: Gcra,
+    /// Replaces the bucket once a caller waits.
+    window: OnceLock<SlidingWindow>,
     clock: Clock,
-    /// Serves as a fair async mutex: the future that holds its single slot sleeps until the quota
-    /// allows its call, and the others queue behind it. `Gcra::reserve` would also keep the order,
-    /// but a dropped future could not always return its reservation.
-    queue: Bulkhead,
-    /// The number of waiting futures. While it is 0, new callers can skip the queue and its lock.
-    waiters: AtomicU64,
+    queues: Queues,
 }
 
 impl RateLimiter {
@@ -68,16 +72,15 @@ impl RateLimiter {
 
     /// Makes a limit with any period and burst.
     #[must_use]
-    #[expect(clippy::missing_panics_doc, reason = "one slot is valid")]
     pub fn new(quota: Quota) -> Self {
-        let queue = Bulkhead::new(1, u16::MAX).expect("one slot is valid");
-        let shared = Shared {
-            limit: Gcra::new(quota),
-            clock: Clock::new(),
-            queue,
-            waiters: AtomicU64::new(0),
-        };
-        Self { shared: Arc::new(shared) }
+        Self::assemble(quota, AnyTimer::default())
+    }
+
+    /// Returns a new limit with this quota, which takes its times from `timer`, such as that of a
+    /// test with virtual time. Blocking calls still sleep.
+    #[must_use]
+    pub fn with_timer(self, timer: impl Timer + 'static) -> Self {
+        Self::assemble(self.shared.quota, AnyTimer::new(timer))
     }
 
     /// Admits one call if the quota allows it now, even if other callers are waiting.
@@ -97,7 +100,11 @@ impl RateLimiter {
     /// [`Rejected`]. Its `retry_after` is `None` if `cells` exceeds the burst.
     #[inline]
     pub fn check_n(&self, cells: u32) -> Result<(), Rejected> {
-        Ok(self.shared.limit.check(self.shared.clock.now(), cells)?)
+        let now = self.shared.clock.now();
+        match self.shared.window.get() {
+            None => Ok(self.shared.bucket.check(now, cells)?),
+            Some(window) => Ok(window.check(now, cells)?),
+        }
     }
 
     /// Waits until one call is admitted. A future that is dropped uses none of the quota.
@@ -115,46 +122,55 @@ impl RateLimiter {
     ///
     /// [`Rejected`] if `cells` exceeds the burst, so that the wait would never end.
     pub async fn until_n_ready(&self, cells: u32) -> Result<(), Rejected> {
-        // Fast path: no future is waiting, so this call overtakes none.
-        if self.shared.waiters.load(Ordering::Relaxed) == 0 {
-            let checked = self.shared.limit.check(self.shared.clock.now(), cells);
-            if checked.is_ok() {
-                return Ok(());
-            }
+        let Shared { quota, clock, queues, .. } = &*self.shared;
+        if cells > quota.burst {
+            return Err(NotUntil::NEVER.into());
         }
 
-        let _waiter = Waiter::new(&self.shared.waiters);
-        // If the queue is full, this future still waits for the quota, but in no particular order.
-        let _turn = self.shared.queue.enter(&SystemTimer, None).await;
-
-        while let Err(rejected) = self.check_n(cells) {
-            // A request that exceeds the burst has no `retry_after`, and can never succeed.
-            let Some(delay) = rejected.retry_after else { return Err(rejected) };
-            sleep(delay).await;
+        // Without waiting futures, this call overtakes none.
+        if queues.is_empty() && self.check_waiting(cells).is_ok() {
+            return Ok(());
         }
+        queues.wait(0, clock, || self.check_waiting(cells)).await;
         Ok(())
     }
 
     /// Blocks the thread until one call is admitted. Threads are admitted in any order.
     pub fn until_ready_blocking(&self) {
-        while let Err(rejected) = self.check() {
-            sleep_blocking(rejected.retry_after.unwrap_or_default());
+        while let Err(not_until) = self.check_waiting(1) {
+            sleep_blocking(not_until.wait().unwrap_or_default());
         }
     }
-}
 
-/// Counts a waiting future until it is dropped.
-struct Waiter<'a>(&'a AtomicU64);
-
-impl<'a> Waiter<'a> {
-    fn new(waiters: &'a AtomicU64) -> Self {
-        waiters.fetch_add(1, Ordering::Relaxed);
-        Self(waiters)
+    fn assemble(quota: Quota, timer: AnyTimer) -> Self {
+        let shared = Shared {
+            quota,
+            bucket: Gcra::new(quota),
+            window: OnceLock::new(),
+            clock: Clock::new(timer),
+            queues: Queues::new(),
+        };
+        Self { shared: Arc::new(shared) }
     }
-}
 
-impl Drop for Waiter<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+    /// Takes `cells` for a caller that would wait for them.
+    #[inline]
+    fn check_waiting(&self, cells: u32) -> Result<(), NotUntil> {
+        let Shared { quota, bucket, window, clock, .. } = &*self.shared;
+        let now = clock.now();
+        if !quota.is_per_period() {
+            return bucket.check(now, cells);
+        }
+        window.get_or_init(|| self.window_at(now)).check(now, cells)
+    }
+
+    /// Returns a window that lacks the same cells as the bucket.
+    #[cold]
+    fn window_at(&self, now: Instant) -> SlidingWindow {
+        let Shared { quota, bucket, .. } = &*self.shared;
+        let window = SlidingWindow::new(quota.cells, quota.per()).expect("a quota has no 0");
+        let taken = quota.cells - bucket.remaining(now).cells;
+        window.check(now, taken).expect("a new window has all cells");
+        window
     }
 }

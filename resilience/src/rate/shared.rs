@@ -12,6 +12,7 @@ mod memory_store;
 mod redis_store;
 mod stock;
 mod store;
+mod table;
 
 #[cfg(feature = "redis-1")]
 pub use redis;

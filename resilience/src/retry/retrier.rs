@@ -4,13 +4,15 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use quorate_core::Instant;
+use quorate_core::{Instant, Timer};
 
 use super::{Backoff, Retry};
-use crate::system_timer::{sleep, sleep_blocking};
+use crate::SystemTimer;
+use crate::system_timer::sleep_blocking;
 
-/// A [`Backoff`] with functions that look at errors of the type `E`. The other type parameters are
-/// these functions. The first closure of a chain must name the type of the error.
+/// A [`Backoff`] with functions that look at errors of the type `E`. `T` is its timer, and the
+/// other type parameters are these functions. The first closure of a chain must name the type of
+/// the error.
 ///
 /// # Examples
 ///
@@ -26,22 +28,25 @@ use crate::system_timer::{sleep, sleep_blocking};
 /// # Ok::<(), Error>(())
 /// ```
 #[must_use = "call `retry` or `retry_blocking`"]
-pub struct Retrier<E, W = When<E>, N = Notify<E>> {
+pub struct Retrier<E, W = When<E>, N = Notify<E>, D = RetryAfter<E>, T = SystemTimer> {
     backoff: Backoff,
     when: W,
     notify: N,
+    retry_after: D,
+    timer: T,
     errors: PhantomData<fn(&E)>,
 }
 
 type When<E> = fn(&E) -> bool;
 type Notify<E> = fn(&E, Duration);
+type RetryAfter<E> = fn(&E) -> Option<Duration>;
 
 impl Backoff {
     /// Awaits `call`, and repeats it after each error until no attempts are left.
     ///
     /// The call must be safe to run twice. Otherwise, select the errors with [`when`](Self::when).
     /// The pauses work on any runtime. A first attempt that succeeds reads no clock, and allocates
-    /// nothing. [`retry`](super::retry) adds deadlines, a budget, and delays that errors ask for.
+    /// nothing. [`retry`](super::retry) adds deadlines and a budget.
     ///
     /// # Errors
     ///
@@ -107,25 +112,58 @@ impl Backoff {
         self.retrier().notify(notify)
     }
 
+    /// Lets errors dictate the pause: see [`Retrier::retry_after`].
+    pub fn retry_after<E, F>(&self, retry_after: F) -> Retrier<E, When<E>, Notify<E>, F>
+    where
+        F: FnMut(&E) -> Option<Duration>,
+    {
+        self.retrier().retry_after(retry_after)
+    }
+
+    /// Pauses on `timer`: see [`Retrier::with_timer`].
+    pub fn with_timer<E, T: Timer>(
+        &self,
+        timer: T,
+    ) -> Retrier<E, When<E>, Notify<E>, RetryAfter<E>, T> {
+        self.retrier().with_timer(timer)
+    }
+
     #[inline]
     fn retrier<E>(&self) -> Retrier<E> {
-        Retrier::new(self.clone(), |_| true, |_, _| {})
+        Retrier::new(self.clone(), |_| true, |_, _| {}, |_| None, SystemTimer)
     }
 }
 
-impl<E, W, N> Retrier<E, W, N> {
-    const fn new(backoff: Backoff, when: W, notify: N) -> Self {
-        Self { backoff, when, notify, errors: PhantomData }
+impl<E, W, N, D, T> Retrier<E, W, N, D, T> {
+    const fn new(backoff: Backoff, when: W, notify: N, retry_after: D, timer: T) -> Self {
+        Self { backoff, when, notify, retry_after, timer, errors: PhantomData }
     }
 
     /// Retries only the errors for which `when` returns `true`. Others are returned at once.
-    pub fn when<F: FnMut(&E) -> bool>(self, when: F) -> Retrier<E, F, N> {
-        Retrier::new(self.backoff, when, self.notify)
+    pub fn when<F: FnMut(&E) -> bool>(self, when: F) -> Retrier<E, F, N, D, T> {
+        Retrier::new(self.backoff, when, self.notify, self.retry_after, self.timer)
     }
 
     /// Calls `notify` before each pause, with the error and the length of the pause.
-    pub fn notify<F: FnMut(&E, Duration)>(self, notify: F) -> Retrier<E, W, F> {
-        Retrier::new(self.backoff, self.when, notify)
+    pub fn notify<F: FnMut(&E, Duration)>(self, notify: F) -> Retrier<E, W, F, D, T> {
+        Retrier::new(self.backoff, self.when, notify, self.retry_after, self.timer)
+    }
+
+    /// Waits at least as long as `retry_after` returns for an error, such as the `Retry-After` of a
+    /// response. The usual delay is added, so that callers do not all return at the same time. To
+    /// give up in place of a long pause, use [`when`](Self::when).
+    #[doc(alias = "adjust")]
+    pub fn retry_after<F>(self, retry_after: F) -> Retrier<E, W, N, F, T>
+    where
+        F: FnMut(&E) -> Option<Duration>,
+    {
+        Retrier::new(self.backoff, self.when, self.notify, retry_after, self.timer)
+    }
+
+    /// Pauses on `timer`, such as that of a test with virtual time. Blocking calls still sleep.
+    #[doc(alias = "sleep")]
+    pub fn with_timer<U: Timer>(self, timer: U) -> Retrier<E, W, N, D, U> {
+        Retrier::new(self.backoff, self.when, self.notify, self.retry_after, timer)
     }
 
     /// Limits the attempts: see [`Backoff::max_attempts`].
@@ -134,10 +172,12 @@ impl<E, W, N> Retrier<E, W, N> {
     }
 }
 
-impl<E, W, N> Retrier<E, W, N>
+impl<E, W, N, D, T> Retrier<E, W, N, D, T>
 where
     W: FnMut(&E) -> bool,
     N: FnMut(&E, Duration),
+    D: FnMut(&E) -> Option<Duration>,
+    T: Timer,
 {
     /// Repeats an async call: see [`Backoff::retry`].
     ///
@@ -157,7 +197,7 @@ where
                     Ok(value) => return Ok(value),
                     Err(error) => self.pause_after(&mut tries, error)?,
                 };
-                sleep(pause).await;
+                self.timer.sleep_until(self.timer.now() + pause).await;
             }
         }
     }
@@ -184,7 +224,7 @@ where
                     self.pause_after(&mut tries, error)?
                 }
             };
-            sleep(pause).await;
+            self.timer.sleep_until(self.timer.now() + pause).await;
         }
     }
 
@@ -213,8 +253,9 @@ where
         }
 
         let tries = tries.get_or_insert_with(|| Retry::with_backoff(&self.backoff, None));
+        let requested = (self.retry_after)(&error);
         // Without a deadline and a budget, the pause does not depend on the time.
-        let Some(pause) = tries.pause_after(Instant::default(), None, None) else {
+        let Some(pause) = tries.pause_after(Instant::default(), requested, None) else {
             return Err(error);
         };
 
@@ -223,14 +264,14 @@ where
     }
 }
 
-impl<E, W: Clone, N: Clone> Clone for Retrier<E, W, N> {
+impl<E, W: Clone, N: Clone, D: Clone, T: Clone> Clone for Retrier<E, W, N, D, T> {
     fn clone(&self) -> Self {
-        let Self { backoff, when, notify, .. } = self;
-        Self::new(backoff.clone(), when.clone(), notify.clone())
+        let Self { backoff, when, notify, retry_after, timer, .. } = self;
+        Self::new(backoff.clone(), when.clone(), notify.clone(), retry_after.clone(), timer.clone())
     }
 }
 
-impl<E, W, N> fmt::Debug for Retrier<E, W, N> {
+impl<E, W, N, D, T> fmt::Debug for Retrier<E, W, N, D, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Retrier").field("backoff", &self.backoff).finish_non_exhaustive()
     }

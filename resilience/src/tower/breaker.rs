@@ -6,12 +6,13 @@ use quorate_core::Timer;
 use tower_layer::Layer;
 
 use super::guard::{Gate, GuardService, Judge, is_at_fault};
-use crate::breaker::OwnedPermit;
+use crate::breaker::WatchedPermit;
 use crate::{CircuitBreaker, Error, Observer, Rejected};
 
 /// Rejects calls while a [`CircuitBreaker`] is open, and reports the results of calls to it.
 ///
-/// A call that timed out counts as failed. A call that an inner layer rejected is not counted.
+/// A call that timed out, panicked or [hung](crate::breaker::Config::hung_after) counts as failed.
+/// A call that an inner layer rejected is not counted.
 #[derive(Debug)]
 pub struct BreakerLayer<T, F, O: Observer = ()> {
     breaker: Arc<CircuitBreaker<O>>,
@@ -29,14 +30,17 @@ impl<T, F, O: Observer> BreakerLayer<T, F, O> {
 }
 
 impl<T: Timer + Clone, F: Clone, O: Observer> Gate for BreakerLayer<T, F, O> {
-    type Leave = OwnedPermit<O>;
+    type Leave = WatchedPermit<T, O>;
 
     fn enter(&self, held: Option<Self::Leave>) -> Result<Self::Leave, Rejected> {
-        let now = self.timer.now();
         match held {
-            Some(permit) => permit.begin(now),
-            None => self.breaker.acquire_owned(now),
+            Some(permit) => permit.renew(),
+            None => WatchedPermit::acquire(&self.breaker, self.timer.clone()),
         }
+    }
+
+    fn begin(&self, permit: Self::Leave) -> Result<Self::Leave, Rejected> {
+        permit.renew().map(WatchedPermit::begin)
     }
 }
 
@@ -47,11 +51,7 @@ where
     O: Observer,
 {
     fn end(&self, permit: Self::Leave, result: &Result<V, Error<E>>) {
-        match is_at_fault(result, &self.failed) {
-            Some(true) => permit.failure(self.timer.now()),
-            Some(false) => permit.success(self.timer.now()),
-            None => drop(permit),
-        }
+        permit.end(is_at_fault(result, &self.failed));
     }
 }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use tower_layer::Layer;
 
 use super::guard::{Gate, GuardService, Judge};
-use crate::{Bulkhead, OwnedSlot, Rejected};
+use crate::bulkhead::OwnedSlot;
+use crate::{Bulkhead, Rejected};
 
 /// Rejects calls for which a [`Bulkhead`] has no free slot.
 ///

@@ -181,8 +181,13 @@ where
         match self.project().state.project() {
             StateOf::Refused { rejected } => Poll::Ready(Err(Error::Rejected(*rejected))),
             StateOf::Begun { call, gate, leave } => {
-                let result = ready!(call.poll(cx));
-                if let Some(leave) = leave.take() {
+                // If the call panics, the leave is dropped while the thread unwinds.
+                let held = leave.take();
+                let Poll::Ready(result) = call.poll(cx) else {
+                    *leave = held;
+                    return Poll::Pending;
+                };
+                if let Some(leave) = held {
                     gate.end(leave, &result);
                 }
                 Poll::Ready(result)

@@ -26,9 +26,8 @@ use crate::{Error, Reason, Rejected};
 /// [`is_definite`](quorate_core::Certainty::is_definite) is therefore true only if no attempt can
 /// have run.
 ///
-/// An attempt that exceeds [`Config::per_try`](crate::retry::Config::per_try) is dropped, and an
-/// inner breaker does not count it. Put a [`TimeoutLayer`](super::TimeoutLayer) inside the breaker
-/// to count such attempts as failed.
+/// An attempt that exceeds [`Config::per_try`](crate::retry::Config::per_try) is dropped. An inner
+/// breaker counts it as failed if it has [hung](crate::breaker::Config::hung_after).
 #[derive(Clone, Debug)]
 pub struct RetryLayer<T, C> {
     timer: T,

@@ -83,20 +83,40 @@ fn panics<T>(code: impl FnOnce() -> T) -> bool {
 }
 
 #[test]
-fn a_panic_releases_the_slot_of_a_probe() {
+fn a_panic_elsewhere_in_the_task_is_no_failure_of_a_waiting_call() {
     let time = VirtualTime::new();
     let breaker = half_open();
     time.advance(10 * MILLI);
     let timer = time.timer();
-    let now = || at(10);
+    let waiting = breaker.call(&timer, Result::is_err, pending::<Result<(), ()>>());
+    let falling = async { panic!("other code panics") };
+
+    assert!(panics(|| time.run(futures::future::join(waiting, falling))));
+    assert_eq!(breaker.state(at(10)), State::HalfOpen { free: 1 });
+}
+
+#[test]
+fn a_probe_that_panics_has_failed() {
+    let time = VirtualTime::new();
+    let breaker = half_open();
+    let timer = time.timer();
+    let now = || timer.now();
     let fine = || Ok::<_, ()>(1);
     let judge = |_: &Result<u32, ()>| -> bool { panic!("the classifier panics") };
     let fall = || -> Result<u32, ()> { panic!("the call panics") };
-    assert!(panics(|| time.run(breaker.call(&timer, judge, async { fine() }))));
-    assert!(panics(|| time.run(breaker.call(&timer, Result::is_err, async { fall() }))));
-    assert!(panics(|| breaker.call_blocking(now, judge, fine)));
-    assert!(panics(|| breaker.call_blocking(now, Result::is_err, fall)));
-    assert_eq!(breaker.state(now()), State::HalfOpen { free: 1 });
+    let probes: [&dyn Fn(); 4] = [
+        &|| _ = time.run(breaker.call(&timer, judge, async { fine() })),
+        &|| _ = time.run(breaker.call(&timer, Result::is_err, async { fall() })),
+        &|| _ = breaker.call_blocking(now, judge, fine),
+        &|| _ = breaker.call_blocking(now, Result::is_err, fall),
+    ];
+    for probe in probes {
+        time.advance(1000 * MILLI);
+        assert!(panics(probe));
+        assert!(matches!(breaker.state(now()), State::Open { .. }));
+    }
+
+    time.advance(1000 * MILLI);
     assert_eq!(breaker.call_blocking(now, Result::is_err, fine), Ok(1));
     assert_eq!(breaker.state(now()), State::Closed);
 }

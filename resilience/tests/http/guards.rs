@@ -1,17 +1,25 @@
 //! The breaker and the rate limit.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
+use std::task::{Context, Poll};
 
+use futures::FutureExt as _;
 use futures::executor::block_on;
+use futures::future::BoxFuture;
 use http_body::Body as _;
 use quorate_resilience::breaker::{Mode, State};
-use quorate_resilience::http::{BreakerLayer, Layer as _, RateLimitLayer, SharedLimitLayer};
+use quorate_resilience::http::{
+    BreakerLayer, Layer as _, RateLimitLayer, RetryLayer, Service, SharedLimitLayer,
+};
 use quorate_resilience::{Breaker, KeyedRateLimiter, Quota, Rejected, SharedLimiter};
+use quorate_sim::VirtualTime;
 
 use super::script::{Server, read, request, send};
 use crate::shared::{FakeStore, down};
 use crate::short_forms::{HOUR, MILLI, sleep};
+use crate::virtual_time::time_out;
 
 #[test]
 fn a_breaker_counts_only_the_faults_of_the_server() {
@@ -93,8 +101,9 @@ fn each_key_has_a_quota_and_learns_how_long_to_wait() {
 
 #[test]
 fn each_refusal_of_a_shared_limit_has_its_status() {
-    let store = FakeStore::new(&quorate_sim::VirtualTime::new(), std::time::Duration::ZERO);
-    let limiter = SharedLimiter::new(store.clone(), Quota::new(1, HOUR, 1).unwrap());
+    let store = FakeStore::new(&VirtualTime::new(), std::time::Duration::ZERO);
+    let limiter =
+        SharedLimiter::new("api", store.clone(), Quota::new(1, HOUR, 1).unwrap()).unwrap();
     let layer = SharedLimitLayer::new(limiter, |request| request.headers.get("user").cloned());
     let server = Server::new("200", "");
     let call = |head| send(layer.layer(server.clone()), request(head, "")).unwrap();
@@ -114,3 +123,54 @@ fn each_refusal_of_a_shared_limit_has_its_status() {
 }
 
 const GRPC: &str = "200; content-type=application/grpc";
+
+/// A server that never answers, or that panics.
+#[derive(Clone)]
+struct Broken {
+    panics: bool,
+}
+
+impl<R> Service<R> for Broken {
+    type Response = http::Response<()>;
+    type Error = ();
+    type Future = BoxFuture<'static, Result<Self::Response, ()>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: R) -> Self::Future {
+        let panics = self.panics;
+        Box::pin(async move {
+            assert!(!panics, "on purpose");
+            pending().await
+        })
+    }
+}
+
+#[test]
+fn a_breaker_counts_calls_that_hang_or_panic() {
+    let time = VirtualTime::new();
+    let breaker = Breaker::new(2, HOUR).with_timer(time.timer());
+    let layer = BreakerLayer::new(breaker.clone());
+    let call = |panics| layer.layer(Broken { panics }).call(request("GET", ""));
+
+    time_out(&time, MILLI, call(false), || {});
+    time_out(&time, 1_000 * MILLI, call(false), || {});
+    assert_eq!(breaker.snapshot().counts.failed, 1);
+
+    // An executor catches the panic, and drops the future afterwards.
+    let mut panicking = pin!(call(true));
+    assert!(catch_unwind(AssertUnwindSafe(|| panicking.as_mut().now_or_never())).is_err());
+    assert!(breaker.is_open());
+}
+
+#[test]
+fn retries_pause_on_their_timer() {
+    let time = VirtualTime::new();
+    let started = time.now();
+    let server = Server::new("503; retry-after=30", "");
+    let mut service = RetryLayer::default().with_timer(time.timer()).layer(server.clone());
+    time.run(service.call(request("GET", ""))).unwrap();
+    assert_eq!((server.attempts(), (time.now() - started).as_secs()), (3, 60));
+}

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use quorate_core::SplitMix64;
 use quorate_resilience::adaptive::{Aimd, Gradient2, Limit, Sample, Vegas};
-use quorate_resilience::{Bulkhead, Gcra, Instant, Quota, Rejected, Slot};
+use quorate_resilience::bulkhead::Slot;
+use quorate_resilience::{Bulkhead, Gcra, Instant, Quota, Rejected};
 use quorate_sim::VirtualTime;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -8,7 +8,8 @@ use std::time::Duration;
 use loom::sync::Arc;
 use loom::thread;
 use quorate_core::Timer;
-use quorate_resilience::{Bulkhead, Gcra, Instant, Keyed, Quota};
+use quorate_resilience::rate::Keyed;
+use quorate_resilience::{Bulkhead, Gcra, Instant, Quota};
 
 const NOW: Instant = Instant::from_nanos(0);
 

@@ -38,6 +38,7 @@ fn configs() -> impl Strategy<Value = Config> {
             failure_percent,
             slow_percent,
             slow_after: slow_after.map(Duration::from_nanos),
+            hung_after: Duration::MAX,
             half_open_calls,
             probes: if any_failure { ProbeRule::AnyFailure } else { ProbeRule::Rate },
             half_open_for: Duration::from_nanos(half_open_for),

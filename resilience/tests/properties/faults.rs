@@ -9,10 +9,11 @@ use quorate_resilience::balance::{EwmaConfig, PeakEwma, Rules};
 use quorate_resilience::breaker::{Config, ProbeRule, Window};
 use quorate_resilience::health::{OutlierConfig, Outliers, ProbeConfig, Prober};
 use quorate_resilience::quorate_core::{NodeId, Protocol as _};
+use quorate_resilience::rate::Keyed;
 use quorate_resilience::retry::{Allowance, Backoff, Budget, Delays, Jitter};
 use quorate_resilience::{
     Balancer as _, CircuitBreaker, Codel, ConfigError, Endpoint, Endpoints, Fallback, Gcra, Hedge,
-    Instant, Keyed, Outcome, Quota, Reason, SlidingWindow, hedge,
+    Instant, Outcome, Quota, Reason, SlidingWindow, hedge,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -62,6 +63,7 @@ proptest! {
             failure_percent,
             slow_percent,
             slow_after: Some(slow_after),
+            hung_after: Duration::MAX,
             half_open_calls,
             probes: ProbeRule::AnyFailure,
             half_open_for,

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use quorate_resilience::adaptive::{Limit, Sample, Vegas};
-use quorate_resilience::rate::{KeyedError, NotUntil};
+use quorate_resilience::rate::{Keyed, KeyedError, NotUntil};
 use quorate_resilience::shed::Admission;
 use quorate_resilience::{
-    AdaptiveLimiter, Bulkhead, Codel, Deadline, Gcra, Keyed, Quota, Reason, Shedder, SlidingWindow,
+    AdaptiveLimiter, Bulkhead, Codel, Deadline, Gcra, Quota, Reason, Shedder, SlidingWindow,
 };
 use quorate_sim::VirtualTime;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use quorate_resilience::quorate_core::{SplitMix64, Timer as _};
-use quorate_resilience::rate::KeyedError;
-use quorate_resilience::{Gcra, Instant, Keyed, Quota};
+use quorate_resilience::rate::{Keyed, KeyedError};
+use quorate_resilience::{Gcra, Instant, Quota};
 use quorate_sim::{VirtualTime, VirtualTimer};
 
 const CLIENTS: usize = 12;

@@ -28,7 +28,8 @@ pub(crate) fn without_faults(seed: u64) -> Result<String, String> {
 
 fn run(seed: u64, faults_end: Instant) -> Result<String, String> {
     let mut random = SplitMix64::new(seed);
-    let mut config = Config::new(Quota::new(1, INTERVAL, BURST).expect("the quota is valid"));
+    let mut config =
+        Config::new("api", Quota::new(1, INTERVAL, BURST).expect("the quota is valid"));
     config.batch = 1 << random.below(4);
     config.timeout = 50 * MILLI;
     config.probe_interval = 20 * MILLI;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use goldenscript::ArgumentConsumer;
 use quorate_resilience::adaptive::{Aimd, Gradient2, Limit, Sample, Vegas};
-use quorate_resilience::rate::{KeyedError, Reservation};
-use quorate_resilience::{Gcra, Instant, Keyed, Quota, SlidingWindow};
+use quorate_resilience::rate::{Keyed, KeyedError, Reservation};
+use quorate_resilience::{Gcra, Instant, Quota, SlidingWindow};
 
 use super::{CommandResult, Interpreter, next, setting, time, unknown};
 

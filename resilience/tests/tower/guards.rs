@@ -208,6 +208,16 @@ fn the_duration_of_a_call_does_not_include_poll_ready() {
 }
 
 #[test]
+fn a_call_that_is_dropped_after_it_has_hung_opens_the_breaker() {
+    let time = VirtualTime::new();
+    let (guard, breaker) = breaker(&time);
+    let mut service = guard.layer(probe(&time, &[(5_000, Ok(1))]).0);
+    assert!(is_ready(&mut service));
+    crate::virtual_time::time_out(&time, 1_000 * MILLI, service.call(1), || {});
+    assert!(breaker.acquire(time.now()).is_err());
+}
+
+#[test]
 fn a_permit_is_invalid_after_a_change_of_state() {
     let time = VirtualTime::new();
     let (guard, breaker) = breaker(&time);

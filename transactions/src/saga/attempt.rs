@@ -7,7 +7,6 @@ use bytes::Bytes;
 use quorate_core::Instant;
 
 use super::definition::Kind;
-use super::flow::Policy;
 use super::instance::Instance;
 use super::message::shortened;
 use super::record::{Change, End};
@@ -40,7 +39,7 @@ impl Executor {
         result: Result<Bytes, Failure>,
     ) -> Result<(), CommandError> {
         self.advance(now);
-        let &Task { id, number, index, .. } = task;
+        let &Task { id, index, .. } = task;
         let saga = self.open.get_mut(&id).ok_or(CommandError::NotOpen)?;
         if !saga.is_running(task) {
             return Err(CommandError::TooLate);
@@ -49,7 +48,9 @@ impl Executor {
         match saga.end_attempt(&self.config, task, result) {
             Sequel::End(change) => self.change(id, change),
             Sequel::Repeat(pause) => {
-                self.deadlines.set(StepId { id, number, index }, self.now + pause);
+                let step = self.note_failures(id, index);
+                self.persist_failures(step);
+                self.deadlines.set(step, self.now + pause);
             }
         }
         self.review_suspect(id);
@@ -78,7 +79,7 @@ impl Executor {
             return;
         }
 
-        match saga.launch(id, index) {
+        match saga.launch(&self.config, id, index) {
             Launch::Run(task) => self.outputs.deliver(Delivery::Run(task)),
             Launch::End(end) => self.end_step(id, index, end),
             Launch::Nothing => {}
@@ -97,7 +98,7 @@ impl Executor {
 
 impl Instance {
     /// Begins the next attempt of a step or of its compensation, if the step needs one.
-    pub(super) fn launch(&mut self, id: SagaId, index: usize) -> Launch {
+    pub(super) fn launch(&mut self, config: &Config, id: SagaId, index: usize) -> Launch {
         let is_stopped = self.is_stopped(index);
         let step = &mut self.steps[index];
         if !step.is_active || step.is_running {
@@ -117,7 +118,7 @@ impl Instance {
         } else {
             step.attempts = step.attempts.saturating_add(1);
             step.is_running = true;
-            Launch::Run(self.task(id, index))
+            Launch::Run(self.task(config, id, index))
         }
     }
 
@@ -150,6 +151,7 @@ impl Instance {
             // Retrying a step that cannot be compensated would never end, so its saga is parked.
             // Any other step of a function fails immediately.
             Ok(_) => end_with(End::TooLarge, Bytes::new()),
+            Err(Failure::Unstorable(reason)) => end_with(End::TooLarge, reason.into()),
             // A compensation must eventually succeed, so a refusal is only a failed attempt.
             Err(Failure::Refused(message)) if task.is_undo => {
                 self.fail_attempt(config, task, Failure::Refused(cut(message, MESSAGE_BYTES_MAX)))
@@ -169,15 +171,14 @@ impl Instance {
         let &Task { number, index, attempt, .. } = task;
         // A function gets the last error, so its history must have it.
         let message = self.graph.is_function.then(|| shortened(&failure.to_string()));
-        self.steps[index].last_error = Some(Box::new(failure));
+        let step = &mut self.steps[index];
+        step.timeouts = step.timeouts.saturating_add((failure == Failure::TimedOut).into());
+        step.last_error = Some(Box::new(failure));
 
-        let policy = if task.is_undo { Policy::default() } else { self.policy(index) };
-        let limit = if task.is_undo { config.undo_attempts } else { config.step_attempts };
         // The pivot and retryable steps are retried without a limit, unless they have their own.
         let is_limited = self.kind(index) == Kind::Undoable;
-        let limit = policy.attempts.or_else(|| is_limited.then_some(limit));
         let is_stopped = self.is_stopped(index);
-        if is_stopped || limit.is_some_and(|limit| attempt >= limit) {
+        if is_stopped || self.was_last_attempt(config, task) {
             // Only an operator may give up a pivot whose effect is unknown.
             let end = if is_stopped || is_limited { End::Exhausted } else { End::Parked };
             let bytes = message.map(Bytes::from).unwrap_or_default();
@@ -187,10 +188,38 @@ impl Instance {
         self.steps[index].is_running = false;
         // Each step has its own jitter, so that retries do not come in bursts.
         let seed = number.rotate_left(32) ^ index as u64;
+        let policy = self.policy(index);
         let min_pause = policy.min_pause.unwrap_or(config.min_pause);
         let max_pause = policy.max_pause.unwrap_or(config.max_pause);
         Sequel::Repeat(pause(min_pause, max_pause, seed, attempt))
     }
+
+    /// Returns the time limit of the next or the running attempt of a step.
+    pub(super) fn timeout(&self, config: &Config, index: usize) -> Duration {
+        let grown = config.attempt_timeout.saturating_mul(growth(self.steps[index].timeouts));
+        self.policy(index).timeout.unwrap_or(grown)
+    }
+
+    fn was_last_attempt(&self, config: &Config, task: &Task) -> bool {
+        let policy = self.policy(task.index);
+        if let Some(limit) = policy.attempts {
+            return task.attempt >= limit;
+        }
+        if self.kind(task.index) != Kind::Undoable {
+            return false;
+        }
+
+        // A grown timeout counts as several, or a service that hangs would delay the end by a day.
+        let timeouts = if policy.timeout.is_none() { self.steps[task.index].timeouts } else { 0 };
+        let extra = (0..timeouts).map(|earlier| growth(earlier) - 1);
+        let limit = if task.is_undo { config.undo_attempts } else { config.step_attempts };
+        extra.fold(task.attempt, u32::saturating_add) >= limit
+    }
+}
+
+/// Returns the factor of `attempt_timeout` for a step that has had so many `timeouts`.
+fn growth(timeouts: u32) -> u32 {
+    1 << timeouts.min(DOUBLINGS_MAX)
 }
 
 /// Returns at most `max_bytes` of `message`. A cut message is copied, which frees the rest.
@@ -200,3 +229,6 @@ fn cut(message: Bytes, max_bytes: usize) -> Bytes {
 
 /// How much of the error message of a refused compensation is kept. No other limit covers it.
 const MESSAGE_BYTES_MAX: usize = 1024;
+
+/// An hour with the defaults. After an outage, a request that hangs delays its saga by that much.
+const DOUBLINGS_MAX: u32 = 6;

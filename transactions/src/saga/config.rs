@@ -24,8 +24,8 @@ pub struct Config {
     /// [`Record::sequence`](super::Record::sequence). Default: 1.
     pub owner: u64,
     /// The attempts of an undoable step before its saga turns back. The pivot and retryable steps
-    /// are repeated without end. The count begins again at a restart. Default: 25, which last about
-    /// 4 minutes with the default pauses.
+    /// are repeated without end. Attempts that a restart interrupts do not count. Default: 25,
+    /// which last about 4 minutes with the default pauses.
     pub step_attempts: u32,
     /// The attempts of a compensation before its saga is parked. Default: 250, which last about an
     /// hour.
@@ -38,7 +38,10 @@ pub struct Config {
     pub min_pause: Duration,
     /// The longest pause. Pauses are random, and their ceiling doubles. Default: 30 s.
     pub max_pause: Duration,
-    /// The time after which `Sagas` drops an attempt, whose effect is then unknown. Default: 60 s.
+    /// The time after which `Sagas` drops an attempt, whose effect is then unknown. It doubles
+    /// after each timeout of a step, up to 64 times this value, so that a slow step finishes.
+    /// Towards `step_attempts` and `undo_attempts`, a timeout of twice this value counts twice.
+    /// Default: 60 s.
     pub attempt_timeout: Duration,
     /// The number of attempts that `Sagas` runs concurrently. Others wait, which does not count
     /// towards their timeout. Low values limit the throughput, and high ones overload services
@@ -60,8 +63,7 @@ pub struct Config {
     pub max_known: usize,
     /// The length of all inputs, outputs and outcomes above which no saga starts. Default: 256 MiB.
     pub max_bytes: usize,
-    /// The maximum number of steps in a definition, and of steps and waits in the history of a
-    /// function. Default: 4,096.
+    /// The maximum number of steps in a definition. Default: 4,096.
     pub max_steps: usize,
     /// The length of the history of a function, with all inputs, outputs and signals, at which it
     /// gets no further step or signal. It is replayed after each wait. Default: 8 MiB.

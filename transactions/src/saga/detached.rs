@@ -314,7 +314,7 @@ impl Saga {
             }
             return None;
         }
-        match self.instance.launch(self.id, index) {
+        match self.instance.launch(&self.rules.config, self.id, index) {
             Launch::Run(task) => {
                 attempts.unanswered = crashes.saturating_add(1);
                 return Some(Task { salt: self.salt, ..task });

@@ -74,7 +74,6 @@ pub(crate) enum Work {
         name: Arc<str>,
         /// The number of earlier steps with this name.
         occurrence: u64,
-        timeout: Option<Duration>,
     },
 }
 
@@ -85,8 +84,7 @@ pub(crate) struct TurnRequest {
     pub(crate) inputs: Vec<Input>,
     /// The wall time of the new turn. `None` if the function only replays its history.
     pub(crate) at: Option<Instant>,
-    /// The operations and the bytes that the history has room for.
-    pub(crate) free_operations: usize,
+    /// The room that is left in the history.
     pub(crate) free_bytes: usize,
     pub(crate) max_value_bytes: usize,
 }
@@ -110,6 +108,7 @@ pub(crate) struct Memory(pub(crate) Arc<AssertUnwindSafe<OnceLock<Box<dyn Any + 
 pub enum SignalError {
     UnknownSaga,
     Ended,
+    NeedsKey,
     TooManySignals { max: usize },
     HistoryFull { max: usize },
     Full,

@@ -39,9 +39,12 @@ impl Executor {
         self.advance(now);
         let history = self.history(id).ok_or(SignalError::UnknownSaga)?;
         let first = signal.first_value_in(history);
+        let saga = self.open.get(&id).filter(|saga| !saga.is_closing());
 
+        if first.is_some() && saga.is_some() && signal.is_awaited_again_in(history) {
+            return Err(SignalError::NeedsKey);
+        }
         if first.is_none() {
-            let saga = self.open.get(&id).filter(|saga| !saga.is_closing());
             let saga = saga.ok_or(SignalError::Ended)?;
             let waiting = saga.function.signal_count - saga.function.taken_signals();
             signal.check_room(&self.config, waiting, saga.history_bytes)?;
@@ -190,6 +193,25 @@ impl Signal {
             }
             _ => None,
         })
+    }
+
+    /// Returns whether this signal has no key, and the function has consumed it and now waits for
+    /// another one with its name.
+    pub(crate) fn is_awaited_again_in(&self, history: &[Change]) -> bool {
+        if !self.key.is_empty() {
+            return false;
+        }
+
+        let mut operations = Vec::new();
+        let mut repeated_waits: &[usize] = &[];
+        for change in history {
+            if let Change::Turn(turn) = change {
+                operations.extend(&turn.operations);
+                repeated_waits = turn.awaited.get(1..).unwrap_or_default();
+            }
+        }
+        let mut waits = repeated_waits.iter().filter_map(|index| operations.get(*index));
+        waits.any(|wait| *wait.name == self.name)
     }
 }
 

@@ -173,7 +173,7 @@ fn cost(record: &Record) -> u64 {
     let bytes = match &record.entry {
         Entry::Change { change, .. } => change.bytes(),
         Entry::Finished(finished) => finished.bytes(),
-        Entry::Owner | Entry::Uptime(_) | Entry::Crashes(_) => 0,
+        Entry::Owner | Entry::Uptime(_) | Entry::Crashes(_) | Entry::Failures(_) => 0,
     };
     1 + bytes as u64 / 4096
 }

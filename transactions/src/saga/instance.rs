@@ -22,7 +22,7 @@ use self::function::Function;
 use super::definition::{Graph, Kind, Vertex, hash};
 use super::flow::{CANCELLED, CRASHED, Cause, Halt, OperationKind, Start, TURN};
 use super::record::{Change, End, Finished};
-use super::{CommandError, Failure, Outcome, Resolution, SagaId, StepState, Task};
+use super::{CommandError, Config, Failure, Outcome, Resolution, SagaId, StepState, Task};
 
 /// A saga that has started and not finished.
 ///
@@ -84,8 +84,12 @@ pub(super) struct Step {
     has_effect: bool,
     /// How many other steps must succeed before this one starts.
     blockers: usize,
-    /// The number of attempts since the executor started.
+    /// The number of attempts that have failed or are running.
     pub(super) attempts: u32,
+    /// The part of `attempts` from before this executor started.
+    pub(super) restored_attempts: u32,
+    /// The part of `attempts` that has timed out.
+    pub(super) timeouts: u32,
     /// Whether the step may have run before this executor started.
     pub(super) is_restored: bool,
     /// Boxed, because few steps have one.
@@ -151,6 +155,8 @@ impl Instance {
             }
             step.is_active = true;
             step.attempts = 0;
+            step.restored_attempts = 0;
+            step.timeouts = 0;
         }
         self.active_count += self.ready.len();
 
@@ -282,9 +288,9 @@ impl Instance {
     }
 
     /// Returns the task for the current attempt of a step or of its compensation.
-    pub(super) fn task(&self, id: SagaId, index: usize) -> Task {
+    pub(super) fn task(&self, config: &Config, id: SagaId, index: usize) -> Task {
         if self.graph.is_function {
-            return self.function_task(id, index);
+            return self.function_task(config, id, index);
         }
 
         // A step gets the outputs of its direct dependencies. A compensation also gets the output
@@ -303,6 +309,7 @@ impl Instance {
             index,
             is_undo: self.is_undoing,
             attempt: self.steps[index].attempts,
+            timeout: self.timeout(config, index),
             input: self.input.clone(),
             outputs,
             salt: None,
@@ -489,7 +496,8 @@ impl Step {
     fn record_failure(&mut self, end: End, bytes: &Bytes) {
         let failure = match end {
             End::Refused | End::RefusedLate => Failure::Refused(bytes.clone()),
-            End::TooLarge => Failure::TooLarge,
+            End::TooLarge if bytes.is_empty() => Failure::TooLarge,
+            End::TooLarge => Failure::Unstorable(String::from_utf8_lossy(bytes).into()),
             End::Parked if bytes == CRASHED => Failure::Crashed,
             End::Exhausted | End::Parked if !bytes.is_empty() => {
                 Failure::Error(String::from_utf8_lossy(bytes).into())

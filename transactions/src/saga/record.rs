@@ -21,19 +21,21 @@ use crate::wire::{Quoted, UNLIMITED, take_copy, take_version};
 /// version 2    2, owner, sequence, sequence - first needed sequence, generation,
 ///                 sequence - last durable sequence, id, number, entry
 /// version 3    3, and the fields of version 2. Only entry 4 and the changes from 5 on have it.
+/// version 4    4, and the fields of version 2. Only entry 5 has it.
 ///
 /// entry        0                                           the claim of a new generation
 ///              1, position, change
 ///              2, hash, fingerprint, at, states, outcome   the saga is finished
 ///              3, uptime
 ///              4, count                                    crashes in a row
+///              5, position, step, attempts, timeouts       failures before the change `position`
 /// change       0, name, hash, input                        started
 ///              1, step, end, bytes
 ///              2                                           cancelled
 ///              3, resolution
 ///              4                                           corrupt
 ///              5, at, seen inputs, taken signals,          a turn of a function
-///                 operations, dropped steps, wake at?, awaited?, (is ok, result)?
+///                 operations, dropped steps, wake at?, awaited, (is ok, result)?
 ///              6, name, key, value, at                     a signal
 ///              7                                           the deadline has passed
 ///              8                                           a waiting cancellation takes effect
@@ -86,6 +88,17 @@ pub(super) enum Entry {
     Uptime(Instant),
     /// The saga has had so many crashes in a row, if this is its last record.
     Crashes(u32),
+    Failures(Failures),
+}
+
+/// The failed attempts of an active step or compensation.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) struct Failures {
+    /// The number of changes of the saga at that time.
+    pub(super) position: usize,
+    pub(super) index: usize,
+    pub(super) attempts: u32,
+    pub(super) timeouts: u32,
 }
 
 /// A change of an open saga.
@@ -127,7 +140,8 @@ pub(crate) enum End {
     Exhausted,
     /// The saga turned back before the step was delivered.
     NotRun,
-    /// A step without a compensation has succeeded, but its output does not fit into a record.
+    /// The step has succeeded, but its output does not fit into a record. If the bytes are not
+    /// empty, the output could not even be encoded, and they have the reason.
     TooLarge,
     /// An operator has stopped the attempts.
     Parked,
@@ -162,6 +176,7 @@ impl Record {
     /// Returns the version with which the entry is stored. The decoder accepts no other one.
     const fn version(&self) -> u8 {
         match &self.entry {
+            Entry::Failures(_) => 4,
             Entry::Crashes(_) => 3,
             Entry::Change { change, .. } if change.is_of_function() => 3,
             _ if self.header.is_some() => 2,
@@ -217,7 +232,7 @@ impl Wire for Record {
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let version = take_version(input, 3)?;
+        let version = take_version(input, 4)?;
         let owner = varint::take("owner", input)?;
         let header = if version == 1 { None } else { Some(Header::decode(input)?) };
         let id = SagaId(input.try_get_u128_le()?);
@@ -270,6 +285,10 @@ impl Wire for Entry {
                 out.put_u8(4);
                 varint::put(u64::from(*count), out);
             }
+            Self::Failures(failures) => {
+                out.put_u8(5);
+                failures.encode(out);
+            }
         }
     }
 
@@ -283,7 +302,26 @@ impl Wire for Entry {
             2 => Self::Finished(Wire::decode(input)?),
             3 => Self::Uptime(Wire::decode(input)?),
             4 => Self::Crashes(varint::take_as("number", input)?),
+            5 => Self::Failures(Wire::decode(input)?),
             found => return Err(DecodeError::UnknownKind { field: "Entry", found }),
+        })
+    }
+}
+
+impl Wire for Failures {
+    fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.position as u64, out);
+        varint::put(self.index as u64, out);
+        varint::put(self.attempts.into(), out);
+        varint::put(self.timeouts.into(), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            position: varint::take_as("position", input)?,
+            index: varint::take_as("index", input)?,
+            attempts: varint::take_as("attempts", input)?,
+            timeouts: varint::take_as("timeouts", input)?,
         })
     }
 }
@@ -470,6 +508,9 @@ impl fmt::Display for Record {
             }
             Entry::Uptime(uptime) => write!(f, "uptime {uptime}")?,
             Entry::Crashes(count) => write!(f, "saga {id} has {count} crashes in a row")?,
+            Entry::Failures(Failures { index, attempts, .. }) => {
+                write!(f, "saga {id}: attempt {attempts} of step {index} has failed")?;
+            }
         }
         write!(f, " (owner={}", self.owner)?;
         if let Some(sequence) = self.sequence() {
@@ -512,7 +553,7 @@ impl fmt::Display for End {
             Self::RefusedLate => "was refused after an attempt with unknown effect",
             Self::Exhausted => "has no attempt left",
             Self::NotRun => "never ran",
-            Self::TooLarge => "returned too long an output",
+            Self::TooLarge => "returned an output that cannot be stored",
             Self::Parked => "was stopped by an operator",
         })
     }

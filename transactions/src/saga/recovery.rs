@@ -9,7 +9,7 @@ use quorate_core::{Deadlines, Instant, Outputs, WriteId};
 use super::definition::Graph;
 use super::flow::Clock;
 use super::instance::Instance;
-use super::record::{Change, Entry, Finished};
+use super::record::{Change, Entry, Failures, Finished};
 use super::suspects::{Crashes, Suspects};
 use super::writers::{Verdict, Writers};
 use super::{Config, ConfigError, Delivery, Executor, Record, SagaId};
@@ -93,7 +93,7 @@ impl Executor {
     /// Rewrites the log if most records are obsolete. Otherwise one parked saga would prevent the
     /// compaction of all later records.
     pub(super) fn rewrite_if_due(&mut self) {
-        let needed = self.change_count + self.known.len();
+        let needed = self.change_count + self.known.len() + self.failing.len();
         if self.journal.record_count > self.config.rewrite_after.max(2 * needed + REWRITE_RECORDS) {
             self.rewrite();
         }
@@ -112,6 +112,9 @@ impl Executor {
         self.open = open;
         for (id, count) in self.suspects.crashes.clone() {
             self.persist_crashes(id, count);
+        }
+        for step in Vec::from_iter(self.failing.keys().copied()) {
+            self.persist_failures(step);
         }
 
         let known = std::mem::take(&mut self.known);
@@ -151,6 +154,7 @@ impl Executor {
             bytes: 0,
             change_count: 0,
             deadlines: Deadlines::new(),
+            failing: BTreeMap::new(),
             timers: Deadlines::new(),
             turn_limits: Deadlines::new(),
             clock,
@@ -269,7 +273,11 @@ impl Executor {
         saga.written = saga.history.len();
         self.bytes += saga.history_bytes;
         self.change_count += saga.history.len();
+        let failing = Vec::from_iter(ready.iter().filter(|it| saga.steps[**it].attempts > 0));
         self.open.insert(id, saga);
+        for index in failing {
+            self.note_failures(id, *index);
+        }
         self.continue_saga(id, ready);
     }
 
@@ -278,8 +286,14 @@ impl Executor {
         let Change::Started { name, hash, .. } = stored.history.first()? else { return None };
         let replay_with = |graph: Arc<Graph>| {
             let mut saga = Instance::new(stored.number, graph);
+            let mut failures = Vec::from_iter(stored.failures.values());
+            failures.sort_unstable();
+            let mut failures = failures.into_iter().peekable();
             for change in &stored.history {
                 saga.apply(change.clone()).ok()?;
+                while let Some(next) = failures.next_if(|it| it.position <= saga.history.len()) {
+                    saga.restore_failures(next);
+                }
             }
             Some(saga)
         };
@@ -311,6 +325,8 @@ struct Stored {
     /// Whether records contradict each other, or one may be missing.
     is_disputed: bool,
     finished: Option<Finished>,
+    /// The latest failures of each step.
+    failures: BTreeMap<usize, Failures>,
     /// The number of claims before its last record.
     earlier_claims: u32,
     /// The count in its last record, or 0.
@@ -350,13 +366,17 @@ fn store(sagas: &mut StoredSagas, record: Record, earlier_claims: u32) {
         return;
     }
 
-    // A signal comes from outside, and does not show that the saga has run.
-    if !matches!(entry, Entry::Change { change: Change::Signal(_), .. }) {
+    // Neither a signal nor the failure of one step shows that the other steps survive.
+    if !matches!(entry, Entry::Change { change: Change::Signal(_), .. } | Entry::Failures(_)) {
         saga.earlier_claims = earlier_claims;
         saga.written_crashes = 0;
     }
     match entry {
         Entry::Crashes(count) => saga.written_crashes = count,
+        Entry::Failures(failures) => {
+            let latest = saga.failures.entry(failures.index).or_insert(failures);
+            *latest = failures.max(*latest);
+        }
         Entry::Change { position, change } => {
             saga.end = saga.end.max(position.saturating_add(1));
             if position == saga.history.len() {

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +17,7 @@ use futures::future::{self, Either, FutureExt as _, select};
 use futures::stream::StreamExt as _;
 use quorate_core::{Instant, NodeId, Storage, StorageError, Timer};
 use quorate_transport::{
-    Application, CallError, CommandError as QueueError, DriveError, Handle, Host, Network, drive,
+    Application, CallError, CommandError as QueueError, DriveError, Driver, Handle, Network, drive,
 };
 use thiserror::Error;
 
@@ -87,7 +89,7 @@ pub struct Sagas(Link);
 enum Link {
     Driver(Handle<Executor, Dispatcher>),
     #[cfg(feature = "directory")]
-    Runner(std::sync::Arc<dyn host::Runner>),
+    Runner(Arc<dyn host::Runner>),
 }
 
 /// Why [`Sagas`] cannot start. Nothing has run, and nothing was written.
@@ -121,7 +123,7 @@ pub struct Dispatcher {
     outcomes: BTreeMap<SagaId, Vec<oneshot::Sender<Outcome>>>,
     /// The callers that wait for [`Event::Recorded`], in the order of their commands.
     recorded: VecDeque<oneshot::Sender<()>>,
-    is_storage_full: bool,
+    is_storage_full: Arc<AtomicBool>,
 }
 
 impl Sagas {
@@ -129,7 +131,7 @@ impl Sagas {
     ///
     /// The future calls `act` for each attempt of a step or a compensation, and polls all attempts
     /// in its own task, so they must not block. At most [`Config::max_running`] attempts run
-    /// concurrently. An attempt has an unknown effect if it panics, or exceeds `attempt_timeout`.
+    /// concurrently. An attempt has an unknown effect if it panics, or times out.
     ///
     /// The future ends only if the storage fails, or another process takes over the log. Drop it to
     /// stop, which is as safe as a crash.
@@ -159,20 +161,21 @@ impl Sagas {
         timer: impl Timer,
         act: impl Fn(Task) -> F + Send + Sync,
     ) -> Result<(Self, impl Future<Output = Result<(), DriveError>> + Send), OpenError> {
-        let Config { attempt_timeout, max_open, rereads_log, .. } = config;
+        let Config { max_open, rereads_log, .. } = config;
         let (dispatcher, queue) = Dispatcher::new(&config);
-        let (executor, identity) = restore(config, &storage, timer.now())?;
-        let (host, handle) = Host::new(executor, dispatcher, max_open.max(BATCH_MAX));
+        let now = timer.now();
+        let (executor, identity) = restore(config, &storage, Clock { now, wall: now })?;
+        let (driver, handle) = Driver::new(executor, dispatcher, max_open.max(BATCH_MAX));
         let link = Link::Driver(handle);
         let sagas = Self(link.clone());
         let running = async move {
-            let perform = |task| attempt(task, &timer, attempt_timeout, &act);
+            let perform = |task| attempt(task, &timer, &act);
             let reported = run_tasks(queue, &link, &timer, perform).boxed();
 
             // An executor sends no messages, so its transport is an empty network.
             let transport = Network::new().join(NodeId(0));
             let storage = Guarded::new(storage, &timer, identity, rereads_log);
-            let driven = drive(host, transport, storage, BorrowedTimer(&timer));
+            let driven = drive(driver, transport, storage, &timer);
             future::try_join(driven, reported.map(Ok)).await.map(drop)
         };
         Ok((sagas, running))
@@ -307,7 +310,10 @@ impl Sagas {
     ///
     /// [`CallError`] if too many commands are waiting, or the driver has ended.
     pub async fn is_storage_full(&self) -> Result<bool, CallError<Infallible>> {
-        Ok(self.0.with(|_, dispatcher, _| dispatcher.is_storage_full).await?)
+        Ok(self
+            .0
+            .with(|_, dispatcher, _| dispatcher.is_storage_full.load(Ordering::Relaxed))
+            .await?)
     }
 
     /// Runs a command that causes [`Event::Recorded`], and waits for that event.
@@ -380,7 +386,7 @@ impl Dispatcher {
             tasks,
             outcomes: BTreeMap::new(),
             recorded: VecDeque::new(),
-            is_storage_full: false,
+            is_storage_full: Arc::default(),
         };
         (dispatcher, queue)
     }
@@ -458,7 +464,7 @@ impl Application<Executor> for Dispatcher {
     }
 
     fn storage_full(&mut self, is_full: bool) {
-        self.is_storage_full = is_full;
+        self.is_storage_full.store(is_full, Ordering::Relaxed);
     }
 }
 
@@ -466,7 +472,7 @@ impl Application<Executor> for Dispatcher {
 fn restore(
     config: Config,
     storage: &impl Storage<Record>,
-    now: Instant,
+    clock: Clock,
 ) -> Result<(Executor, Identity), OpenError> {
     #[expect(clippy::disallowed_methods, reason = "the id must differ between processes")]
     let writer = writer_id(quorate_core::system::random());
@@ -481,7 +487,7 @@ fn restore(
             None
         }
     });
-    let executor = Executor::with_writer(config, Some(writer), records, Clock { now, wall: now });
+    let executor = Executor::with_writer(config, Some(writer), records, clock);
     if let Some(error) = failure {
         return Err(error.into());
     }
@@ -553,9 +559,9 @@ fn log_failure(Attempt { task, reply }: &Attempt) {
 fn attempt<F: Future<Output = Result<Bytes, StepError>> + Send>(
     task: Task,
     timer: &impl Timer,
-    timeout: Duration,
     act: &impl Fn(Task) -> F,
 ) -> impl Future<Output = Reply> + Send {
+    let timeout = task.timeout();
     let begun = std::panic::catch_unwind(AssertUnwindSafe(|| act(task)));
     await_attempt(begun.ok(), timer.sleep_until(timer.now() + timeout)).map(Reply::Attempt)
 }
@@ -570,19 +576,6 @@ async fn await_attempt(
         Either::Left((Ok(result), _)) => result.map_err(Failure::from),
         Either::Left((Err(_panic), _)) => Err(Failure::Panicked),
         Either::Right(_) => Err(Failure::TimedOut),
-    }
-}
-
-/// A timer that the driver shares with the attempts.
-struct BorrowedTimer<'a, T>(&'a T);
-
-impl<T: Timer> Timer for BorrowedTimer<'_, T> {
-    fn now(&self) -> Instant {
-        self.0.now()
-    }
-
-    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
-        self.0.sleep_until(at)
     }
 }
 

@@ -1,10 +1,11 @@
 //! Finds and parks a saga that crashes the process after every restart.
 //!
-//! Attempts are not logged, but each start of the process logs one record, its *claim*. The number
-//! of claims after the last record of a saga is therefore the number of crashes that interrupted
-//! it. A crash interrupts all running sagas, so that number only makes a saga a *suspect*. To find
-//! the culprit, the executor runs few suspects at a time, and logs each try in advance. A suspect
-//! whose attempts return is *acquitted*, which resets its count. With `max_crashes` of 5:
+//! Attempts are not logged before they begin, but each start of the process logs one record, its
+//! *claim*. The number of claims after the last record of a saga is therefore the number of crashes
+//! that interrupted it. A crash interrupts all running sagas, so that number only makes a saga a
+//! *suspect*. To find the culprit, the executor runs few suspects at a time, and logs each try in
+//! advance. A suspect whose attempts return is *acquitted*, which resets its count. With
+//! `max_crashes` of 5:
 //!
 //! | crashes | the saga |
 //! |---|---|
@@ -110,8 +111,8 @@ impl Executor {
 
         let has_run = self.suspects.admitted.get(&id).is_some() && !self.suspects.is_waiting(id);
         let is_unanswered = |step: &Step| {
-            let answers = step.attempts.saturating_sub(step.is_running.into());
-            step.is_restored && step.is_active && answers == 0
+            let answered = step.attempts.saturating_sub(step.is_running.into());
+            step.is_restored && step.is_active && answered <= step.restored_attempts
         };
         let awaits_steps = saga.halt.is_none() && saga.steps.iter().any(is_unanswered);
         if has_run && !saga.function.is_turning && !awaits_steps {
@@ -169,7 +170,7 @@ impl Executor {
         for step in saga.steps.iter_mut().filter(|step| step.is_active) {
             step.last_error = Some(Box::new(Failure::Crashed));
             // A cancellation then goes straight to the compensation, without another attempt.
-            step.attempts = count;
+            step.attempts = step.attempts.max(count);
         }
         let parkable = saga.parkable();
 

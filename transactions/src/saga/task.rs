@@ -26,6 +26,7 @@ pub struct Task {
     pub(crate) index: usize,
     pub(super) is_undo: bool,
     pub(super) attempt: u32,
+    pub(super) timeout: Duration,
     pub(super) input: Bytes,
     /// The positions and the outputs of steps, in ascending order.
     pub(crate) outputs: Vec<(usize, Bytes)>,
@@ -64,7 +65,7 @@ pub enum Failure {
     /// 1,024 bytes are kept.
     #[error("refused: {}", String::from_utf8_lossy(.0))]
     Refused(Bytes),
-    /// The attempt has exceeded `attempt_timeout`.
+    /// The attempt has exceeded its timeout.
     #[error("the attempt has timed out")]
     TimedOut,
     /// The attempt has panicked.
@@ -73,6 +74,9 @@ pub enum Failure {
     /// The step has succeeded, but its output exceeds `max_output_bytes`.
     #[error("the output exceeds max_output_bytes: return a reference to the data")]
     TooLarge,
+    /// The step of a function has succeeded, but its output cannot be stored, for this reason.
+    #[error("the output cannot be stored: {0}")]
+    Unstorable(String),
     /// The process has died `max_crashes` times in a row before the attempt had a result.
     #[error("the process has died max_crashes times in a row during the attempt")]
     Crashed,
@@ -87,6 +91,13 @@ impl From<StepError> for Failure {
             StepError::Refused(message) => Self::Refused(message),
             StepError::Unknown => Self::Unknown,
         }
+    }
+}
+
+impl Failure {
+    /// Returns whether the step has had its effect, although it has no result.
+    pub(super) const fn has_succeeded(&self) -> bool {
+        matches!(self, Self::TooLarge | Self::Unstorable(_))
     }
 }
 
@@ -119,8 +130,8 @@ impl Task {
         self.is_undo
     }
 
-    /// Returns the number of the attempt. It begins with 1, also after a restart. Only
-    /// `quorate-postgres` counts across restarts.
+    /// Returns the number of the attempt. It begins with 1. An attempt that a restart interrupts
+    /// is repeated with the same number, except on PostgreSQL.
     #[must_use]
     pub const fn attempt(&self) -> u32 {
         self.attempt
@@ -182,11 +193,11 @@ impl Task {
         Some(&self.assignment.as_ref()?.start)
     }
 
-    /// Returns the timeout of the step, if it has one of its own.
+    /// Returns the time after which a driver drops the attempt.
     #[doc(hidden)]
     #[must_use]
-    pub fn timeout(&self) -> Option<Duration> {
-        if let Work::Attempt { timeout, .. } = self.work()? { *timeout } else { None }
+    pub const fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     fn work(&self) -> Option<&Work> {

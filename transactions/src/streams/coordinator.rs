@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::confirmed::Confirmed;
 use super::{Call, CallError, Producer, Serial, Ticket};
 use crate::Decision;
 
@@ -15,7 +16,8 @@ use crate::Decision;
 /// # Invariants
 ///
 /// - A name has at most one open transaction, and only its newest epoch can commit.
-/// - A commit is remembered for each of its logs until that log has confirmed it.
+/// - A commit is remembered for each of its logs until that log has confirmed it. Afterwards it
+///   stays known for a week, or until 65,536 later transactions have aborted.
 ///
 /// # Examples
 ///
@@ -49,6 +51,8 @@ pub struct Coordinator {
     open: BTreeMap<Serial, Transaction>,
     /// For each log, the committed transactions whose markers it may still lack.
     unconfirmed: BTreeMap<u64, BTreeSet<Serial>>,
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Confirmed::is_empty"))]
+    confirmed: Confirmed,
     last_serial: Serial,
     /// Counts inits and transactions, to find the longest idle name.
     uses: u64,
@@ -214,11 +218,17 @@ impl Coordinator {
         }
     }
 
-    /// Forgets these commits for `log`, because it has their markers or none of their writes.
-    pub fn confirm(&mut self, log: u64, serials: &[Serial]) {
+    /// Notes that `log` has the markers of these commits, or none of their writes.
+    ///
+    /// With a `now_ms` of 0, the commits are forgotten at once. Pass that for a stored command that
+    /// has no time, so that each replica replays it alike.
+    pub fn confirm(&mut self, now_ms: u64, log: u64, serials: &[Serial]) {
         let Some(unconfirmed) = self.unconfirmed.get_mut(&log) else { return };
         for serial in serials {
-            unconfirmed.remove(serial);
+            let was_committed = unconfirmed.remove(serial);
+            if was_committed && now_ms > 0 {
+                self.confirmed.insert(now_ms, *serial);
+            }
         }
         if unconfirmed.is_empty() {
             self.unconfirmed.remove(&log);
@@ -272,7 +282,8 @@ impl Coordinator {
             return None;
         }
 
-        let is_committed = self.unconfirmed.get(&log).is_some_and(|it| it.contains(&serial));
+        let is_unconfirmed = self.unconfirmed.get(&log).is_some_and(|it| it.contains(&serial));
+        let is_committed = is_unconfirmed || self.confirmed.contains(serial);
         Some(if is_committed { Decision::Commit } else { Decision::Abort })
     }
 

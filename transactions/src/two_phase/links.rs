@@ -136,7 +136,7 @@ impl TwoPhaseCommit {
 
     fn send_probe(&mut self, to: NodeId) {
         self.links.last_probe += 1;
-        let id = TransactionId { coordinator: to, start: PROBE_GENERATION, number: 0 };
+        let id = TransactionId { coordinator: to, generation: PROBE_GENERATION, number: 0 };
         let body = Body::Yes(self.links.last_probe);
         self.send(to, Message { id, body }, self.generation_write);
     }

@@ -53,7 +53,7 @@ impl TwoPhaseCommit {
         let mut core = Self {
             config,
             counters: Counters::default(),
-            last_id: TransactionId { coordinator: config.node, start: 0, number: 0 },
+            last_id: TransactionId { coordinator: config.node, generation: 0, number: 0 },
             generation_write: WriteId(1),
             undecided_from: 0,
             first_messages: None,
@@ -78,7 +78,7 @@ impl TwoPhaseCommit {
             core.begin_log();
         }
         // A new generation, so that no transaction id is used twice.
-        core.last_id.start = core.last_id.start.saturating_add(1);
+        core.last_id.generation = core.last_id.generation.saturating_add(1);
         core.persist(Entry::Started(config.node, core.counters));
         // As a participant, take the locks again, and ask for missing decisions.
         for (id, open) in core.branches.clone() {
@@ -196,7 +196,7 @@ impl TwoPhaseCommit {
 
     fn append(&mut self, entry: Entry) {
         let position = Some(self.journal.next_position());
-        self.outputs.persist(Record { start: self.last_id.start, position, entry });
+        self.outputs.persist(Record { start: self.last_id.generation, position, entry });
     }
 
     /// Restores the state from the records of former generations.
@@ -209,7 +209,7 @@ impl TwoPhaseCommit {
                 return Err(ConfigError::OtherNode(node));
             }
             // A core that was replaced has written this record late.
-            if start < self.last_id.start {
+            if start < self.last_id.generation {
                 self.journal.note_replayed(None);
                 continue;
             }
@@ -221,7 +221,7 @@ impl TwoPhaseCommit {
                 }
                 phases.insert(branch.number, branch.phase);
             }
-            self.last_id.start = start;
+            self.last_id.generation = start;
             self.apply(entry);
             self.remove_finished_branches(WriteId(0));
         }

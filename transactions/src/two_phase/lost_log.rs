@@ -42,7 +42,7 @@ impl TwoPhaseCommit {
     /// Chooses the ranges of a log without records.
     pub(super) fn begin_log(&mut self) {
         let log = log_id(self.config.seed, self.now);
-        self.last_id.start = log * GENERATIONS_PER_LOG;
+        self.last_id.generation = log * GENERATIONS_PER_LOG;
         self.counters.first_branch = log * BRANCHES_PER_LOG;
         self.counters.branch = self.counters.first_branch;
         self.first_messages = Some(FirstMessages::default());
@@ -68,7 +68,8 @@ impl TwoPhaseCommit {
     /// Returns the log that has asked `from` for a yes vote on the work with `hash`.
     pub(super) fn origin_of_vote(&self, from: NodeId, id: TransactionId, hash: u64) -> Origin {
         let open = self.transactions.get(&id);
-        if open.is_none() && id.start.abs_diff(self.last_id.start) >= GENERATIONS_PER_LOG {
+        if open.is_none() && id.generation.abs_diff(self.last_id.generation) >= GENERATIONS_PER_LOG
+        {
             return Origin::OtherRange;
         }
         let is_own = if id > self.last_id {
@@ -88,7 +89,7 @@ impl TwoPhaseCommit {
     fn may_have_asked(&self, from: NodeId, id: TransactionId, hash: u64) -> bool {
         let Some(FirstMessages { asked, .. }) = &self.first_messages else { return true };
         let Some(&(last_remembered, _)) = asked.keys().next_back() else { return true };
-        if id.start != self.last_id.start || id.number > last_remembered {
+        if id.generation != self.last_id.generation || id.number > last_remembered {
             return true;
         }
         asked.get(&(id.number, from)).is_some_and(|own| hash == NO_FINGERPRINT || hash == *own)
@@ -151,9 +152,9 @@ impl TwoPhaseCommit {
     #[doc(hidden)]
     pub fn change_range(&mut self) {
         // At least two ranges, so that `origin_of_vote` finds each old id a whole range away.
-        let distance = 2 + log_id(self.last_id.start, self.now);
-        let log = self.last_id.start / GENERATIONS_PER_LOG + distance;
-        self.last_id.start = log.saturating_mul(GENERATIONS_PER_LOG).saturating_add(1);
+        let distance = 2 + log_id(self.last_id.generation, self.now);
+        let log = self.last_id.generation / GENERATIONS_PER_LOG + distance;
+        self.last_id.generation = log.saturating_mul(GENERATIONS_PER_LOG).saturating_add(1);
         self.last_id.number = 0;
         self.undecided_from = 0;
         if let Some(first_messages) = &mut self.first_messages {

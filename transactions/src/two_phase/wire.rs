@@ -344,7 +344,9 @@ impl fmt::Display for Message {
         let id = self.id;
         match &self.body {
             Body::Prepare(work) => write!(f, "Prepare transaction={id} work={}", Quoted(work)),
-            Body::Yes(probe) if id.start == PROBE_GENERATION => write!(f, "Probe number={probe}"),
+            Body::Yes(probe) if id.generation == PROBE_GENERATION => {
+                write!(f, "Probe number={probe}")
+            }
             Body::Yes(branch) => write!(f, "Yes transaction={id} branch={branch}"),
             Body::RepeatedYes { branch, .. } => {
                 write!(f, "Yes transaction={id} branch={branch} (repeated)")

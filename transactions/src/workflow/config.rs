@@ -37,3 +37,10 @@ impl<P: Into<PathBuf>> From<P> for Config {
         Self::new(data)
     }
 }
+
+impl Default for Config {
+    /// Returns the default settings without a directory, for [`over`](super::Workflows::over).
+    fn default() -> Self {
+        Self::new("")
+    }
+}

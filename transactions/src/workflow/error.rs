@@ -32,6 +32,12 @@ pub enum Error {
     /// The function has ended or was cancelled, so nothing would receive the signal.
     #[error("the signal comes too late: ask for the result of the saga")]
     Ended,
+    /// The function has consumed this signal, and waits for another one with its name. This call
+    /// looks like a retry of the first, so it has changed nothing.
+    #[error(
+        "the saga has had this signal, and waits for another: send each with `signal_with_key`"
+    )]
+    NeedsKey,
     /// The id of the saga, or the name and key of the signal, was first used with another value.
     #[error("the id or the key was first used with another value: take a new one")]
     Mismatch,
@@ -95,6 +101,7 @@ impl Certainty for Error {
             self,
             Self::Failed(_)
                 | Self::Ended
+                | Self::NeedsKey
                 | Self::Mismatch
                 | Self::Invalid(_)
                 | Self::TooLarge { .. }
@@ -108,6 +115,7 @@ impl From<SignalError> for Error {
         match error {
             SignalError::UnknownSaga => Self::UnknownSaga,
             SignalError::Ended => Self::Ended,
+            SignalError::NeedsKey => Self::NeedsKey,
             SignalError::TooManySignals { max } => Self::TooManySignals { max },
             SignalError::HistoryFull { max } => Self::HistoryFull { max },
             SignalError::Full => Self::Full,

@@ -23,6 +23,10 @@ pub enum Failed {
     /// The output of the `step` exceeds its limit. The step is compensated like an exhausted one.
     #[error("the output of the step {step} is too long: return a reference to the data")]
     TooLarge { step: String },
+    /// The output of the `step` does not survive serde, for this `reason`. The step is compensated
+    /// like an exhausted one.
+    #[error("the output of the step {step} cannot be stored: {reason}")]
+    Unstorable { step: String, reason: String },
     /// The `signal` has not arrived in time.
     #[error("the signal {signal} has not arrived in time")]
     TimedOut { signal: String },
@@ -50,6 +54,7 @@ impl Failed {
                 format!("exhausted\n{step}\n{last_error}").into()
             }
             Self::TooLarge { step } => format!("too large\n{step}").into(),
+            Self::Unstorable { step, reason } => format!("unstorable\n{step}\n{reason}").into(),
             Self::TimedOut { signal } => format!("timed out\n{signal}").into(),
             Self::Cancelled => CANCELLED.into(),
             Self::Expired => EXPIRED.into(),
@@ -66,6 +71,7 @@ impl Failed {
             "refused" => Self::Refused { step: name.into(), reason: message.into() },
             "exhausted" => Self::Exhausted { step: name.into(), last_error: message.into() },
             "too large" => Self::TooLarge { step: name.into() },
+            "unstorable" => Self::Unstorable { step: name.into(), reason: message.into() },
             "timed out" => Self::TimedOut { signal: name.into() },
             CANCELLED => Self::Cancelled,
             EXPIRED => Self::Expired,

@@ -1,7 +1,7 @@
 //! One saga on a directory, as its callers and operators reach it.
 
 use super::internal::{Outgoing, check_not_parked, result_of, saga_id};
-use super::{Entry, Error, Resolution, Status, Value, Workflows, history};
+use super::{Entry, Error, Receipt, Resolution, Status, Value, Workflows, history};
 use crate::saga::{Executor, SagaId};
 
 /// The name and the id of one saga, from [`Workflows::saga`]. Each change is durable when its
@@ -42,10 +42,11 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// [`Error::UnknownSaga`] before the start, [`Error::Ended`] after the function, and
-    /// [`Error::Mismatch`] for a repeat with another value. [`Error::TooLarge`],
-    /// [`Error::TooManySignals`] or [`Error::HistoryFull`] at a limit.
-    pub async fn signal(&self, name: &str, value: impl Value) -> Result<(), Error> {
+    /// [`Error::UnknownSaga`] before the start, and [`Error::Ended`] after the function. A repeat
+    /// gets [`Error::NeedsKey`] if the function waits for `name` again, and [`Error::Mismatch`] if
+    /// it has another value. [`Error::TooLarge`], [`Error::TooManySignals`] or
+    /// [`Error::HistoryFull`] at a limit.
+    pub async fn signal(&self, name: &str, value: impl Value) -> Result<Receipt, Error> {
         self.signal_with_key(name, "", value).await
     }
 
@@ -60,7 +61,7 @@ impl Handle {
         name: &str,
         key: &str,
         value: impl Value,
-    ) -> Result<(), Error> {
+    ) -> Result<Receipt, Error> {
         let number = self.number()?;
         let outgoing = Outgoing::new(name, key, value, self.workflows.max_value_bytes)?;
         self.workflows.check_disk()?;
@@ -70,7 +71,7 @@ impl Handle {
             executor.signal(now, number, signal).map_err(Error::from)
         };
         let first = self.workflows.sagas().run_durably(store).await.map_err(Error::of_call)?;
-        first.map_or(Ok(()), |first| outgoing.check_repeat(&first))
+        first.map_or(Ok(Receipt::First), |first| outgoing.check_repeat(&first))
     }
 
     /// Drops the function where it waits, and runs the compensations.

@@ -8,7 +8,7 @@ pub use super::functions::Registry;
 use quorate_core::Wire;
 
 use super::value::{self, Comparison};
-use super::{Cause, Entry, Error, Failed, State, Status, Value, history};
+use super::{Cause, Entry, Error, Failed, Receipt, State, Status, Value, history};
 use crate::saga::flow::Signal;
 use crate::saga::record::Change;
 use crate::saga::{Outcome, SagaId};
@@ -39,8 +39,11 @@ impl Outgoing {
     }
 
     /// Checks that a repeat has the value of the `first` signal.
-    pub fn check_repeat(&self, first: &[u8]) -> Result<(), Error> {
-        if (self.is_same_value)(first, &self.signal.value) { Ok(()) } else { Err(Error::Mismatch) }
+    pub fn check_repeat(&self, first: &[u8]) -> Result<Receipt, Error> {
+        if !(self.is_same_value)(first, &self.signal.value) {
+            return Err(Error::Mismatch);
+        }
+        Ok(Receipt::Repeat)
     }
 }
 
@@ -64,6 +67,12 @@ impl StoredHistory {
     #[must_use]
     pub fn first_value_of(&self, signal: &Signal) -> Option<Bytes> {
         signal.first_value_in(&self.0)
+    }
+
+    /// Returns whether a repeat of `signal` is refused as [`Error::NeedsKey`].
+    #[must_use]
+    pub fn awaits_another(&self, signal: &Signal) -> bool {
+        signal.is_awaited_again_in(&self.0)
     }
 }
 

@@ -65,14 +65,11 @@ impl Replay {
 
         let mut turn = None;
         if let Some(at) = request.at {
-            let &TurnRequest { free_operations, free_bytes, max_value_bytes, .. } = request;
-            let room = Room {
-                operations: free_operations,
-                bytes: free_bytes,
-                value_bytes: max_value_bytes,
-            };
+            let &TurnRequest { free_bytes, max_value_bytes, .. } = request;
+            let room = Room { bytes: free_bytes, value_bytes: max_value_bytes };
             self.tape.lock().begin_recording(at, room);
             player.play(inputs, at)?;
+            player.check_wait()?;
 
             let result = fit(player.result.take(), max_value_bytes)?;
             turn = Some(Arc::new(self.tape.lock().end_recording(player.seen_inputs, result)?));
@@ -112,6 +109,23 @@ impl Player {
             self.seen_inputs += 1;
         }
         self.settle(at)
+    }
+
+    /// Fails if a waiting function also awaits a foreign future, such as a timeout of tokio. That
+    /// future would never end, because a waiting function is dropped.
+    fn check_wait(&mut self) -> Result<(), Halt> {
+        if self.body.is_none() || self.tape.lock().has_running_step() {
+            return Ok(());
+        }
+
+        // Only the futures that the function awaits now take a clone of a new waker.
+        self.wakeup = Arc::default();
+        self.poll()?;
+        let clones = Arc::strong_count(&self.wakeup) - 1;
+        if clones > self.tape.lock().waker_count() {
+            return Err(Halt::new(Cause::Function, FOREIGN_FUTURE));
+        }
+        Ok(())
     }
 
     /// Offers answers, including the timers that are due at `time`, while any has a recipient.
@@ -182,7 +196,7 @@ pub(super) fn too_large(what: &str, value: &[u8], max: usize) -> Halt {
 }
 
 pub(super) const FOREIGN_FUTURE: &str =
-    "the function awaits a future that is not of its `Saga`: use a step, or `Saga::sleep`";
+    "the function awaits a future that is not of its `Saga`: use a step, `Saga::sleep` or `within`";
 
 /// Far more yields in a row than any combinator needs.
 const YIELDS_MAX: usize = 100_000;

@@ -2,7 +2,6 @@
 
 use std::future::pending;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::future::{Either, select};
@@ -18,12 +17,11 @@ pub(crate) struct Spawner {
     pub(crate) registry: Arc<Registry>,
     pub(crate) own: AnyRuntime,
     pub(crate) of_user: AnyRuntime,
-    pub(crate) attempt_timeout: Duration,
 }
 
 impl Spawner {
     pub(crate) async fn perform(&self, task: Task) -> Reply {
-        let timeout = (!task.is_turn()).then(|| task.timeout().unwrap_or(self.attempt_timeout));
+        let timeout = (!task.is_turn()).then(|| task.timeout());
         let registry = Arc::clone(&self.registry);
         let (mut sender, reply) = oneshot::channel();
 

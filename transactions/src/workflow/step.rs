@@ -45,7 +45,7 @@ impl<S> Step<S> {
         self.task.step()
     }
 
-    /// Returns the number of the attempt, from 1. On a directory, it begins again after a restart.
+    /// Returns the number of the attempt, from 1. It may repeat after a restart.
     #[must_use]
     pub const fn attempt(&self) -> u32 {
         self.task.attempt()
@@ -87,6 +87,11 @@ impl StepError {
     /// If the step has no compensation, its service must also refuse each late copy of the request.
     pub fn refused(reason: impl ToString) -> Self {
         Self(Failure::Refused(reason.to_string().into()))
+    }
+
+    #[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+    pub(super) fn unstorable(error: super::Error) -> Self {
+        Self(Failure::Unstorable(shortened(&error.to_string())))
     }
 }
 

@@ -61,7 +61,7 @@ impl<'a, S: Send + Sync + 'static, I: Value, O: Value> StepCall<'a, S, I, O> {
         request.code.act = Some(Arc::new(move |task| {
             let input = decode(task.input())?;
             let acting = act(Step { task, state: Arc::clone(&state) }, input);
-            Ok(acting.map(|output| Ok(encode(&output?)?)).boxed())
+            Ok(acting.map(|output| encode(&output?).map_err(StepError::unstorable)).boxed())
         }));
         let pending = Pending::new(&saga.tape, request);
         Self { state: &saga.state, pending, signature: PhantomData }
@@ -99,8 +99,8 @@ impl<'a, S: Send + Sync + 'static, I: Value, O: Value> StepCall<'a, S, I, O> {
         self
     }
 
-    /// Drops each attempt after `timeout`. Its effect is then unknown. Default: `attempt_timeout`
-    /// of the configuration, 60 s.
+    /// Drops each attempt after `timeout`. Its effect is then unknown. Without this setting, the
+    /// limit is 60 s, and doubles after each timeout: see `attempt_timeout` of the configuration.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.pending.adjust(|request| request.policy.timeout = Some(timeout));
         self
@@ -140,7 +140,8 @@ impl<S, I, O: Value> Future for StepCall<'_, S, I, O> {
         let message = String::from_utf8_lossy(&bytes).into_owned();
         Poll::Ready(Err(match end {
             End::Refused | End::RefusedLate => Failed::Refused { step, reason: message },
-            End::TooLarge => Failed::TooLarge { step },
+            End::TooLarge if message.is_empty() => Failed::TooLarge { step },
+            End::TooLarge => Failed::Unstorable { step, reason: message },
             _ => Failed::Exhausted { step, last_error: message },
         }))
     }

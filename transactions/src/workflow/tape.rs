@@ -55,6 +55,8 @@ pub(super) struct Tape {
     queue: VecDeque<Answer>,
     offer: Option<Offer>,
     taken_signals: usize,
+    /// The names of the consumed signals that had no key.
+    taken_without_key: BTreeSet<String>,
     patches: BTreeMap<Arc<str>, bool>,
 }
 
@@ -158,9 +160,14 @@ impl Tape {
 
         self.open_steps.remove(&index);
         self.close(index);
-        match answer {
-            Answer::Signal(_) => self.taken_signals += 1,
-            Answer::Step { end, .. } if end != End::Done && self.pivot == Some(index) => {
+        match &answer {
+            Answer::Signal(signal) => {
+                self.taken_signals += 1;
+                if signal.key.is_empty() {
+                    self.taken_without_key.insert(signal.name.clone());
+                }
+            }
+            Answer::Step { end, .. } if *end != End::Done && self.pivot == Some(index) => {
                 self.pivot = None;
             }
             Answer::Step { .. } | Answer::Elapsed { .. } => {}
@@ -204,6 +211,15 @@ impl Tape {
             }
             self.queue.push_back(Answer::Elapsed { index: self.timers.pop_due(time)? });
         }
+    }
+
+    pub(super) fn has_running_step(&self) -> bool {
+        self.open_steps.iter().any(|index| self.slots[*index].waker.is_some())
+    }
+
+    /// Returns the number of operations whose futures wait.
+    pub(super) fn waker_count(&self) -> usize {
+        self.slots.iter().filter(|slot| slot.waker.is_some()).count()
     }
 
     pub(super) fn action(&self, task: &Task) -> Option<Action> {

@@ -1,18 +1,20 @@
 //! Runs functions on a directory.
 
+use std::convert::Infallible;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::channel::oneshot;
-use quorate_core::Runtime;
+use quorate_core::{Runtime, Storage};
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::directory;
 
 use super::internal::{Registry, result_of, saga_id};
 use super::{Config, Error, Functions, Handle, StartError, Status, StopError, TraceContext, Value};
 use crate::saga::flow::Start;
-use crate::saga::host::{self, Host, Launch, Runner};
+use crate::saga::host::{self, Launch, Problems, Runner, SagaHost};
 use crate::saga::record::Change;
-use crate::saga::{Executor, SagaId, Sagas};
+use crate::saga::{Executor, Record, SagaId, Sagas};
 
 /// Runs sagas on a directory, and starts and inspects them. It is a handle, and cheap to clone.
 /// Dropping the last one stops it. The [module](super) begins with an example.
@@ -24,6 +26,7 @@ pub struct Workflows {
     runner: Arc<dyn Runner>,
     registry: Arc<Registry>,
     pub(super) max_value_bytes: usize,
+    problems: Problems,
     trace: Option<TraceContext>,
 }
 
@@ -59,6 +62,40 @@ impl Workflows {
         Self::launch(directory::user_runtime(runtime)?, config.into(), functions).await
     }
 
+    /// Continues the sagas in your own `storage`, as tasks of `runtime`. Of `config`, `data` and
+    /// `creates_directory` are not used. [`Sagas::over`] has the rules for a storage that several
+    /// processes can open.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError`] if a setting or a name is invalid, or the records are unreadable or
+    /// incomplete.
+    pub fn over<S: Send + Sync + 'static>(
+        config: Config,
+        functions: Functions<S>,
+        storage: impl Storage<Record, Query = Infallible, Answer = Infallible> + 'static,
+        runtime: impl Runtime,
+    ) -> Result<Self, StartError> {
+        let registry = functions.into_registry().map_err(invalid)?;
+        let max_value_bytes = config.sagas.max_output_bytes;
+        let launch = Launch::of_functions(config.sagas, Arc::clone(&registry));
+        let problems = Arc::clone(&launch.problems);
+
+        let (mut restore, worker) = launch.prepare()?;
+        let path = || PathBuf::from("the storage");
+        if config.accept_lost_records {
+            restore.accept_lost_records();
+            storage.end_doubt();
+        } else if storage.is_in_doubt() {
+            return Err(StartError::LostRecords { path: path() });
+        }
+
+        let runner = restore.start_on_storage(storage, worker, AnyRuntime::new(runtime));
+        let runner =
+            runner.map_err(|error| StartError::Open { path: path(), source: error.into() })?;
+        Ok(Self { runner, registry, max_value_bytes, problems, trace: None })
+    }
+
     /// Runs sagas as the part `name` of `host`, whose peers notice an old copy of the directory.
     /// [`Sagas::on`] describes that, and lists the settings in the table of the part.
     ///
@@ -69,16 +106,17 @@ impl Workflows {
     ///
     /// See [`StartError`].
     pub async fn on<S: Send + Sync + 'static, Marker>(
-        host: &impl Host<Marker>,
+        host: &impl SagaHost<Marker>,
         name: &str,
         functions: Functions<S>,
     ) -> Result<Self, StartError> {
         let registry = functions.into_registry().map_err(invalid)?;
-        let config = Config::new("").sagas;
+        let config = Config::default().sagas;
         let max_value_bytes = config.max_output_bytes;
         let launch = Launch::of_functions(config, Arc::clone(&registry));
+        let problems = Arc::clone(&launch.problems);
         let runner = host.start_sagas(name, launch).await?;
-        Ok(Self { runner, registry, max_value_bytes, trace: None })
+        Ok(Self { runner, registry, max_value_bytes, problems, trace: None })
     }
 
     /// Returns a clone whose new sagas pass a W3C trace on to their [steps](super::Step::trace).
@@ -153,12 +191,14 @@ impl Workflows {
         self.read(move |it| it.parked().filter_map(|id| it.status(id)).take(limit).collect()).await
     }
 
-    /// Returns a line for each problem of the directory, such as a full disk. Show them in a health
-    /// check.
+    /// Returns a line for each problem that needs an operator: a full disk, parked sagas, or steps
+    /// that have been failing for two minutes. Show them on a status page, and alert on them.
     #[doc(alias = "health")]
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        self.runner.warnings()
+        let mut problems = self.runner.warnings();
+        problems.extend_from_slice(&self.problems.lock());
+        problems
     }
 
     /// Drops the running attempts, and waits until the directory is free. The next start repeats
@@ -198,9 +238,8 @@ impl Workflows {
     /// Refuses a write that would wait until the disk has room.
     pub(super) fn check_disk(&self) -> Result<(), Error> {
         if self.runner.is_disk_full() {
-            return Err(Error::Unavailable(
-                "the disk is full, or cannot be written: see `problems`".into(),
-            ));
+            let causes = self.runner.warnings().join("; ");
+            return Err(Error::Unavailable(format!("the log cannot be written: {causes}").into()));
         }
         Ok(())
     }
@@ -213,12 +252,13 @@ impl Workflows {
         let registry = functions.into_registry().map_err(invalid)?;
         let max_value_bytes = config.sagas.max_output_bytes;
         let launch = Launch::of_functions(config.sagas, Arc::clone(&registry));
+        let problems = Arc::clone(&launch.problems);
 
         let mut settings = directory::Config::new(config.data, launch.kind());
         settings.creates_directory = config.creates_directory;
         settings.accept_lost_records = config.accept_lost_records;
         let runner = super::directory::start(settings, launch, runtime).await?;
-        Ok(Self { runner, registry, max_value_bytes, trace: None })
+        Ok(Self { runner, registry, max_value_bytes, problems, trace: None })
     }
 
     fn prepare(&self, name: &str, id: &str, input: impl Value) -> Result<Start, Error> {

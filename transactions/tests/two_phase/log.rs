@@ -26,7 +26,7 @@ fn deliveries(mut core: TwoPhaseCommit) -> Vec<String> {
 }
 
 const fn id(number: u64) -> TransactionId {
-    TransactionId { coordinator: NodeId(0), start: 1, number }
+    TransactionId { coordinator: NodeId(0), generation: 1, number }
 }
 
 /// At n1, the first transaction is in doubt, and three later ones are committed.

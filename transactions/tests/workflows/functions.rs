@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use quorate_transactions::workflow::{self, Cause, CrashTest, Error, Failed, days};
 use serde::{Deserialize, Serialize};
 
-use super::services::{Saga, Services, act, plain, undo, undoable};
+use super::services::{Saga, Services, Step, act, plain, undo, undoable};
 
 type Test = CrashTest<Services, u64>;
 
@@ -85,6 +86,47 @@ async fn a_step_follows_its_own_timeout_and_pauses() {
         plain(&saga, "hanging").timeout(SECOND).attempts(3).backoff(days(1), days(1)).await
     });
     assert_eq!(hanging.run(Services::default).await[0].elapsed, days(2) + 3 * SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_step_without_settings_finishes() {
+    for (seconds, attempts) in [(62, 2), (600, 5)] {
+        let slow = test(move |saga| async move {
+            let work = async |step: Step, seconds| {
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+                Ok(u64::from(step.attempt()))
+            };
+            saga.step("a", work, &seconds).undo(async |_, _, _| Ok(())).await
+        });
+        check(slow, &attempts.to_string(), "").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn longer_timeouts_do_not_put_off_the_compensation_of_a_step_that_hangs() {
+    let hanging = test(async |saga| undoable(&saga, "hanging").await);
+    let run = hanging.run(Services::default).await.remove(0);
+    assert!(matches!(run.result, Err(Error::Failed(Failed::Exhausted { .. }))), "{run}");
+    assert_eq!(run.elapsed.as_secs() / 60, 1 + 2 + 4 + 8 + 16);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_foreign_timeout_around_a_wait_parks_the_saga() {
+    let racing =
+        test(async |saga| tokio::time::timeout(SECOND, saga.signal("ok")).await.unwrap_or(Ok(0)));
+    check_parked(racing, Cause::Function, "not of its `Saga`", "").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn combinators_with_their_own_wakers_are_not_foreign() {
+    let sleeping = test(async |saga| {
+        let mut sleeps = FuturesUnordered::from_iter([saga.sleep(SECOND), saga.sleep(days(1))]);
+        while sleeps.next().await.is_some() {}
+        // The empty set still has a waker.
+        saga.sleep(days(1)).await;
+        Ok(sleeps.len() as u64)
+    });
+    check(sleeping, "0", "").await;
 }
 
 #[tokio::test(start_paused = true)]

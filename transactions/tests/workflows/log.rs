@@ -47,6 +47,14 @@ impl Process {
         self.drain();
     }
 
+    /// Compacts the log. `restored` is the number of its records from before the last restart.
+    fn drop_obsolete(&mut self, restored: usize) {
+        let first_needed = usize::try_from(self.executor.first_needed().0).unwrap();
+        if first_needed > 1 {
+            self.log.drain(..restored + first_needed - 1);
+        }
+    }
+
     fn submit(&mut self, id: SagaId, input: u64) {
         let input = self.registry.encode_input("trip", input, 100).unwrap();
         let start = Start::new(&id.to_string(), 9, input, None);
@@ -104,6 +112,44 @@ fn the_time_of_its_arrival_decides_between_a_signal_and_a_timeout() {
         process.restart();
         assert_eq!(process.run(), state);
     }
+}
+
+#[test]
+fn restarts_and_rewrites_do_not_extend_a_limit_of_attempts() {
+    for rewrite_after in [0, 4096] {
+        let limited = async |saga: Saga, _: u64| plain(&saga, "silent").attempts(20).await;
+        let mut process = Process::new(functions(&Services::default(), limited));
+        process.config.rewrite_after = rewrite_after;
+        process.submit(ID, 0);
+
+        let mut attempts = Vec::new();
+        while process.executor.status(ID).unwrap().state != State::Undone && attempts.len() < 30 {
+            let restored = process.log.len();
+            process.restart();
+            for _ in 0..2 {
+                process.run_until(|task| {
+                    attempts.extend((!task.is_turn()).then_some(task.attempt()));
+                    false
+                });
+                process.now = process.now + Duration::from_secs(60);
+            }
+            process.drop_obsolete(restored);
+        }
+        assert_eq!(attempts, Vec::from_iter(1..=20));
+    }
+}
+
+#[test]
+fn a_loop_is_limited_only_by_the_bytes_of_its_history() {
+    let long = async |saga: Saga, count: u64| {
+        for _ in 0..count {
+            plain(&saga, "a").await?;
+        }
+        Ok(count)
+    };
+    let mut process = Process::new(functions(&Services::default(), long));
+    process.submit(ID, 5000);
+    assert_eq!(process.run(), State::Done);
 }
 
 #[test]

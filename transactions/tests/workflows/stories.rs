@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_transactions::saga::CommandError;
-use quorate_transactions::workflow::{Cause, Error, Failed, Functions, Resolution, State};
+use quorate_transactions::workflow::{Cause, Error, Failed, Functions, Receipt, Resolution, State};
 use quorate_transactions::workflow::{TraceContext, Value, days};
 
 use super::services::{Saga, Services, Step, plain, undoable};
@@ -150,6 +150,63 @@ async fn consumed_signals_make_room_for_more() {
         saga.signal(&round.to_string(), round).await.unwrap();
     }
     assert_eq!(result(&saga).await.unwrap(), 15);
+}
+
+#[tokio::test]
+async fn a_second_signal_without_a_key_is_never_taken_for_delivered() {
+    let Some(stage) = Stage::new().await else { return };
+    let clicks = async |saga: Saga, ()| {
+        saga.signal::<()>("click").await?;
+        tokio::select! {
+            biased;
+            aborted = saga.signal::<()>("abort") => aborted?,
+            clicked = saga.signal::<()>("click") => clicked?,
+        }
+        saga.signal::<()>("done").await
+    };
+    let sagas = stage.start(functions(&Services::default(), clicks)).await;
+    let saga = sagas.submit("trip", "1", ()).await.unwrap();
+
+    assert_eq!(saga.signal("click", ()).await.unwrap(), Receipt::First);
+    until(&saga, "waiting, at signal abort").await;
+    let refused = saga.signal("click", ()).await.unwrap_err();
+    assert!(matches!(refused, Error::NeedsKey) && refused.to_string().contains("signal_with_key"));
+
+    assert_eq!(saga.signal_with_key("click", "2", ()).await.unwrap(), Receipt::First);
+    assert_eq!(saga.signal_with_key("click", "2", ()).await.unwrap(), Receipt::Repeat);
+    until(&saga, "waiting, at signal done").await;
+    assert_eq!(saga.signal("click", ()).await.unwrap(), Receipt::Repeat);
+}
+
+/// Without `default`, an empty list cannot be read back.
+#[derive(Default, serde::Deserialize, serde::Serialize)]
+struct Lossy {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    items: Vec<u64>,
+}
+
+#[tokio::test]
+async fn a_step_whose_output_cannot_be_stored_runs_once() {
+    let Some(stage) = Stage::new().await else { return };
+    let listing = async |saga: Saga, is_limited: bool| {
+        let mut call = saga.step("list", async |_, ()| Ok(Lossy::default()), &());
+        if is_limited {
+            call = call.attempts(9);
+        }
+        call.await.map(|_| 0)
+    };
+    let sagas = stage.start(functions(&Services::default(), listing)).await;
+
+    let saga = sagas.submit("trip", "1", false).await.unwrap();
+    assert_eq!(cause(&saga).await, Cause::Step);
+    until(&saga, "attempt 1, last error \"the output cannot be stored").await;
+    assert_eq!(sagas.parked(9).await.unwrap().len(), 1);
+
+    let saga = sagas.submit("trip", "2", true).await.unwrap();
+    let Err(Error::Failed(Failed::Unstorable { reason, .. })) = result(&saga).await else {
+        panic!("{:?}", saga.status().await);
+    };
+    assert!(reason.contains("items"), "{reason}");
 }
 
 #[tokio::test]

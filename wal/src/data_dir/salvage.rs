@@ -25,6 +25,7 @@ use crate::format::name::Name;
 use crate::index::Index;
 use crate::log::Wal;
 use crate::maintenance::repair::{CopyError, DamagedLog};
+use crate::newest;
 use crate::recovery::{LOCK, Recovered};
 use crate::sync_mark::{DOUBT, MARK, marked_end};
 
@@ -198,7 +199,8 @@ fn report(recovered: &Recovered, gaps: &[Range<Index>], synced_end: Option<Index
 fn move_log(from: &Place, to: &Place) -> io::Result<()> {
     let source = from.open()?;
     for name in source.list()? {
-        if Name::parse(&name).is_some() || name == MARK || name == DOUBT {
+        let is_numbered = Name::parse(&name).is_some() || newest::parse(&name).is_some();
+        if is_numbered || name == MARK || name == DOUBT {
             from.move_entry(&name, to, &name)?;
         }
     }

@@ -15,6 +15,7 @@ use super::history_file::HISTORY;
 use super::reserve::RESERVE;
 use super::{DataDir, HOST_DIRECTORY, PART, Place};
 use crate::format::name::Name;
+use crate::newest;
 use crate::recovery::LOCK;
 use crate::sync_mark::{DOUBT, MARK};
 
@@ -79,7 +80,8 @@ impl SetAside {
 
 fn belongs_to_log(name: &str) -> bool {
     let is_segment = Name::parse(name).is_some() || Name::is_temporary(name);
-    is_segment || name.ends_with(".cut") || [MARK, DOUBT, HISTORY].contains(&name)
+    let is_note = newest::parse(name).is_some() || [MARK, DOUBT, HISTORY].contains(&name);
+    is_segment || is_note || name.ends_with(".cut")
 }
 
 const PREFIX: &str = "set-aside";

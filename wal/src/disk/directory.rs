@@ -21,6 +21,8 @@ use windows as system;
 
 use super::mount::{Mount, MountedFile, MountedLock};
 use super::{Place, private};
+use crate::data_dir::find_owned;
+use crate::error::OpenError;
 use crate::format::name::Name;
 
 /// A directory, and the files in it. Links to files count as files.
@@ -63,6 +65,8 @@ struct SystemFile {
     path: PathBuf,
     file: fs::File,
     is_writable: bool,
+    /// Some network file systems report 0 links for every file.
+    counts_links: bool,
 }
 
 #[derive(Debug)]
@@ -101,6 +105,21 @@ impl Directory {
         Ok(Self { path, folder: Backend::System(folder) })
     }
 
+    /// Like [`new`](Self::new), but refuses the data directory of a node or a host. Every
+    /// constructor of a log that takes a path calls this one.
+    ///
+    /// # Errors
+    ///
+    /// [`OpenError::Owned`], or the error of the file system.
+    pub fn for_log(path: impl AsRef<Path>) -> Result<Self, OpenError> {
+        let failed = |source| OpenError::Io { doing: "open the directory", source };
+        let directory = Self::new(path).map_err(failed)?;
+        match find_owned(directory.path()).map_err(failed)? {
+            Some(owned) => Err(OpenError::Owned { path: owned.display().to_string() }),
+            None => Ok(directory),
+        }
+    }
+
     /// Opens the directory `path`, and changes nothing.
     pub(crate) fn existing(path: &Path) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
@@ -131,7 +150,7 @@ impl Disk for Directory {
         let path = self.path.join(name);
         let file =
             private::file_options().create_new(true).open(&path).map_err(self::name(&path))?;
-        Ok(DirectoryFile { file: Backend::System(SystemFile { path, file, is_writable: true }) })
+        Ok(DirectoryFile { file: Backend::System(SystemFile::new(path, file, true)) })
     }
 
     fn open(&self, name: &str) -> io::Result<DirectoryFile> {
@@ -145,7 +164,7 @@ impl Disk for Directory {
             result => result.map(|file| (file, true)),
         };
         let (file, is_writable) = opened.map_err(self::name(&path))?;
-        Ok(DirectoryFile { file: Backend::System(SystemFile { path, file, is_writable }) })
+        Ok(DirectoryFile { file: Backend::System(SystemFile::new(path, file, is_writable)) })
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -294,9 +313,18 @@ impl File for DirectoryFile {
     fn allocate(&self, len: u64) -> io::Result<bool> {
         self.inner().allocate(len)
     }
+
+    fn is_deleted(&self) -> bool {
+        self.inner().is_deleted()
+    }
 }
 
 impl SystemFile {
+    fn new(path: PathBuf, file: fs::File, is_writable: bool) -> Self {
+        let counts_links = !system::has_no_links(&file);
+        Self { path, file, is_writable, counts_links }
+    }
+
     /// Returns the file, if it was opened for writing.
     fn writable(&self) -> io::Result<&fs::File> {
         if self.is_writable { Ok(&self.file) } else { Err(io::ErrorKind::PermissionDenied.into()) }
@@ -331,6 +359,10 @@ impl File for SystemFile {
     fn allocate(&self, len: u64) -> io::Result<bool> {
         let allocated = self.writable().and_then(|file| system::allocate(file, len));
         allocated.map_err(name(&self.path))
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.counts_links && system::has_no_links(&self.file)
     }
 }
 

@@ -11,6 +11,7 @@ use std::path::Path;
 use crate::data_dir::{HOST_OWNER, PART};
 use crate::format::name::Name;
 use crate::format::snapshot::index_of;
+use crate::newest;
 
 /// Creates `path` and its missing parents with the mode 700.
 pub(super) fn create_directories(path: &Path) -> io::Result<()> {
@@ -90,6 +91,7 @@ fn is_data_file(name: &str) -> bool {
     Name::parse(name).is_some()
         || Name::is_temporary(name)
         || index_of(final_name).is_some()
+        || newest::parse(name).is_some()
         || is_cut_tail
         || is_cut_entries
         || is_export

@@ -20,15 +20,20 @@ use crate::config::{Config, Preallocate};
 use crate::error::WriteError;
 use crate::format::frame::{self, HEAD_BYTES};
 use crate::format::header::Header;
+use crate::format::name::Name;
 use crate::format::{padded, to_usize};
 use crate::log::create::{self, CreateError, Spare};
 use crate::log::segment::Active;
+use crate::maintenance::presence::missing_error;
+use crate::newest;
 use crate::reading::source::Source;
 
 /// One chunk that is being written.
 pub(super) struct Job<F> {
     chunk: Chunk,
     file: Arc<F>,
+    /// The segment at which the job begins.
+    name: Name,
     offset: u64,
     /// The length of `file`.
     file_bytes: u64,
@@ -94,6 +99,7 @@ impl<F: File> Job<F> {
         Self {
             chunk,
             file,
+            name: active.header.name(),
             offset,
             file_bytes,
             promise,
@@ -114,6 +120,12 @@ impl<F: File> Job<F> {
         disk: &D,
         config: &Config,
     ) -> Result<(), Failure> {
+        // Writes to a deleted file succeed, but a restart would not find them. The check costs
+        // little beside a sync.
+        if self.chunk.is_synced && self.file.is_deleted() {
+            return Err(Failure::Undone(missing_error(self.name)));
+        }
+
         self.rewrite_doubtful(disk, config)?;
         self.run_roll(disk, config)?;
         if !self.chunk.frames.is_empty() {
@@ -307,6 +319,7 @@ impl<F: File> Job<F> {
             next.discard(disk);
         }
         published?;
+        newest::advance(disk, roll.header.sequence);
 
         // The spare file has become the segment.
         self.spare = None;

@@ -69,6 +69,8 @@ pub(crate) struct State<D: Disk> {
     /// The progress of the background verification of segments.
     pub(crate) scrub: Scrub,
     pub(crate) is_closed: bool,
+    /// Whether dropping the last handle must leave the files as they are.
+    pub(crate) is_abandoned: bool,
     /// Whether only the [`EntryLog`](crate::EntryLog) of this log may change it.
     pub(crate) is_owned: bool,
     /// Groups that were dropped because the disk was full, and whose outcome an `Ack` may still
@@ -167,6 +169,7 @@ impl<D: Disk> State<D> {
             missing: None,
             scrub: Scrub::default(),
             is_closed: false,
+            is_abandoned: false,
             is_owned: false,
             dropped: Vec::new(),
             drops: 0,

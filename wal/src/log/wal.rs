@@ -1,4 +1,4 @@
-//! The public interface of a log: appending, syncing, truncating its end, and closing.
+//! The public interface of a log: appending, syncing, and truncating its end.
 //!
 //! Each change is first *staged*: it is encoded into a queue in memory, under the state lock.
 //! Changes that will be written together form a *group*. When a caller waits for its group,
@@ -15,10 +15,11 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
-use quorate_core::{Certainty as _, Disk, File as _};
+use quorate_core::Disk;
 
 use super::State;
-use crate::config::{Config, Preallocate};
+use super::close::process_id;
+use crate::config::Config;
 use crate::disk::Directory;
 use crate::error::{OpenError, WriteError};
 use crate::index::Index;
@@ -53,8 +54,9 @@ use crate::sync_mark::{Marking, SyncMark};
 ///
 /// # Closing
 ///
-/// [`close`](Self::close) makes all records durable. Dropping the last handle does not: records
-/// that no caller waited for are lost, as if the process had been killed.
+/// Dropping the last handle syncs the records that are written, marks the end of the log, and
+/// blocks for that. Records that no caller has waited for are lost. [`close`](Self::close) also
+/// keeps those, and reports errors.
 ///
 /// Source: Mohan et al., "ARIES" (1992), section 1.1, for the log; `DeWitt` et al., "Implementation
 /// Techniques for Main Memory Database Systems" (1984), section 5.2, for the group commit.
@@ -80,6 +82,8 @@ pub(crate) struct Shared<D: Disk> {
     pub(crate) removing: Mutex<()>,
     /// The state of compactions, which merge segments.
     pub(crate) merging: Mutex<Merging>,
+    /// The process that has opened the log.
+    pub(super) process: u32,
 }
 
 /// Counters since the log was opened. They only rise. If [`Config::durability`] does not sync each
@@ -114,8 +118,7 @@ impl Wal {
     /// See [`OpenError`]. It names the corruption, and nothing on the disk was changed.
     pub fn open(path: impl AsRef<Path>, config: Config) -> Result<(Self, Recovered), OpenError> {
         let path = path.as_ref();
-        let disk = Directory::new(path)
-            .map_err(|source| OpenError::Io { doing: "open the directory", source })?;
+        let disk = Directory::for_log(path)?;
 
         // The disk knows only the name of the lock file, but the caller needs its full path.
         Self::open_on(disk, config).map_err(|error| match error {
@@ -161,6 +164,7 @@ impl<D: Disk> Wal<D> {
             io_turn: Condvar::new(),
             removing: Mutex::new(()),
             merging: Mutex::default(),
+            process: process_id(),
         };
         let wal = Self { shared: Arc::new(shared), last_reported_drop: AtomicU64::new(0) };
         Ok((wal, opened.recovered, opened.mark))
@@ -384,84 +388,6 @@ impl<D: Disk> Wal<D> {
         self.shared.state.lock().stats
     }
 
-    /// Makes all records durable, closes the log for all handles, and releases the lock file.
-    /// Appends a Mark frame, which proves that the records before it were synced. Later corruption
-    /// of those records is then not mistaken for a torn write.
-    ///
-    /// # Errors
-    ///
-    /// The errors of [`sync`](Self::sync). The log is closed all the same.
-    pub fn close(self) -> Result<(), WriteError> {
-        let earlier_outcome = {
-            let mut state = self.shared.state.lock();
-            if state.is_closed {
-                return state.check_open();
-            }
-            state.is_closed = true;
-            self.report_drops(&mut state)
-        };
-        let outcome = self.finish_writes(earlier_outcome);
-
-        let _removing = self.shared.removing.lock();
-        let (spares, file_to_trim) = {
-            let mut state = self.shared.state.lock();
-            let is_recycled = matches!(self.shared.config.preallocate, Preallocate::Recycle { .. });
-            let active = &state.segments.active;
-
-            // A recycled file may have old bytes after the end of the log, which would look like a
-            // torn tail. A sealed file has already been trimmed.
-            let has_old_bytes = is_recycled && active.sealed.is_none();
-            let file_to_trim = if has_old_bytes && !state.is_read_only() && outcome.is_ok() {
-                Some((Arc::clone(&active.file), active.content.end))
-            } else {
-                None
-            };
-            (std::mem::take(&mut state.spares), file_to_trim)
-        };
-
-        // Delete the files that were kept for recycling. If that fails, the next open deletes them.
-        for spare in &spares {
-            spare.remove(&self.shared.disk);
-        }
-        if let Some((file, end)) = file_to_trim {
-            _ = file.set_len(end).and_then(|()| file.sync_data());
-        }
-
-        // Release the lock file, and tell waiting readers that no more records will come.
-        let mut state = self.shared.state.lock();
-        state.lock = None;
-        state.watchers.wake_all();
-        let wakers = state.watchers.take_wakers();
-        drop(state);
-        wake(wakers);
-        outcome
-    }
-
-    /// Syncs all staged changes, and then appends the closing Mark unless something has failed.
-    /// Returns the first error, which may be the one in `outcome`.
-    fn finish_writes(&self, mut outcome: Result<(), WriteError>) -> Result<(), WriteError> {
-        // Keep waiting after an error, so that no write is in flight when the lock is released.
-        loop {
-            let mut state = self.shared.state.lock();
-            if outcome.is_ok()
-                && let Some(poison) = &state.poison
-            {
-                outcome = Err(poison.clone());
-            }
-            let unsynced = state.sync_group();
-            let is_mark = unsynced.is_none() && outcome.is_ok();
-            let group = if is_mark { state.stage_mark() } else { unsynced };
-            drop(state);
-
-            let Some(group) = group else { return outcome };
-            match self.shared.wait(&group) {
-                // All records are durable, so a Mark that was not written is not an error.
-                Err(error) if is_mark && error.is_definite() => return outcome,
-                settled => outcome = outcome.and(settled),
-            }
-        }
-    }
-
     /// Appends `record` if it gets the index `expected`. Returns whether it did. Adds the wakers of
     /// tasks that must be woken to `wakers`.
     pub(crate) fn append_at(
@@ -505,7 +431,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Returns the error of the last drop, if neither an `Ack` nor this handle has reported it.
-    fn report_drops(&self, state: &mut State<D>) -> Result<(), WriteError> {
+    pub(super) fn report_drops(&self, state: &mut State<D>) -> Result<(), WriteError> {
         state.forget_reported();
         let last_reported_drop = self.last_reported_drop.fetch_max(state.drops, Ordering::Relaxed);
         match &state.last_drop {

@@ -21,9 +21,11 @@ pub struct Recovered {
     /// - Corrupt compacted segments, which were removed, because the segments that they replace
     ///   still existed.
     /// - Segments with corrupt headers that an interrupted removal may have left. They stay.
+    /// - The newest segment of a replica's log, if it is missing. That log is in doubt.
     /// - With [`Recovery::Salvage`](crate::Recovery::Salvage), all other corruption.
-    ///   [`Wal::restore`](crate::Wal::restore) repairs records whose [`Why`](crate::Why) is
-    ///   [`Why::Payload`](crate::Why::Payload) or [`Why::Padding`](crate::Why::Padding).
+    ///   [`Wal::restore`](crate::Wal::restore) repairs records whose [`Why`](crate::recovery::Why)
+    ///   is [`Why::Payload`](crate::recovery::Why::Payload) or
+    ///   [`Why::Padding`](crate::recovery::Why::Padding).
     pub damaged: Vec<Damage>,
     /// Records that were not found. May include a gap whose own frame is corrupt. Empty without
     /// [`Recovery::Salvage`](crate::Recovery::Salvage).

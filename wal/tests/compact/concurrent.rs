@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use quorate_core::Disk as _;
 use quorate_sim::{Disk, Op};
+use quorate_wal::maintenance::CompactionError;
 use quorate_wal::{
-    Batch, Compaction, CompactionError, Compactor, Durability, Index, Preallocate, ReadError,
-    Visible, Wal, WriteError,
+    Batch, Compaction, Compactor, Durability, Index, Preallocate, ReadError, Visible, Wal,
+    WriteError,
 };
 
 use crate::compact::keyed::{
@@ -72,7 +73,7 @@ fn a_durable_truncation_between_two_steps_is_respected() {
                 check_kept(&all, &records(&wal), |_| false).expect("the log works again");
                 continue;
             }
-            drop(wal);
+            wal.abandon();
             disk.crash_losing_unsynced();
             let wal = open(disk);
             assert_eq!(records(&wal), found, "{policy:?} {steps} {from}");
@@ -94,7 +95,7 @@ fn changes_that_are_not_durable_decide_nothing() {
     let all = records(&wal);
     wal.truncate_suffix(Index(13)).and_then(|ack| ack.wait()).expect("it is written");
     compact(&wal);
-    drop(wal);
+    wal.abandon();
     disk.crash_losing_unsynced();
     let wal = open(disk);
     let mut left = all;
@@ -109,7 +110,7 @@ fn changes_that_are_not_durable_decide_nothing() {
     let all = records(&wal);
     drop(wal.write(Batch::new().truncate_prefix(Index(5))).expect("it is not held"));
     compact(&wal);
-    drop(wal);
+    wal.abandon();
     disk.crash_losing_unsynced();
     let wal = open(disk);
     let mut left = all;
@@ -176,7 +177,7 @@ fn a_merged_segment_keeps_its_truncations_of_earlier_ones() {
         wal.compact(&policy, 1, key_of).expect("there is room");
         assert_eq!(names(&disk).len(), 3, "the first is alone");
         let all = records(&wal);
-        drop(wal);
+        wal.abandon();
         disk.crash_losing_unsynced();
         assert_eq!(records(&open(disk.clone())), all);
         compact(&open(disk.clone()));
@@ -211,7 +212,7 @@ fn a_failed_rename_poisons_the_log_only_if_its_effect_is_unknown() {
             assert!(is_poisoned, "{outcome:?}");
             assert!(wal.append("x").is_err());
         }
-        drop(wal);
+        wal.abandon();
         disk.crash_losing_unsynced();
         check_kept(&all, &records(&open(disk)), |_| false).expect("nothing is lost");
     }

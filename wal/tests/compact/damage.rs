@@ -2,7 +2,8 @@
 
 use quorate_core::Disk as _;
 use quorate_wal::inspect::{self, Verdict};
-use quorate_wal::{Compaction, Index, Memory, OpenError, ReadError, Recovery, Wal, Why, copy};
+use quorate_wal::recovery::Why;
+use quorate_wal::{Compaction, Index, Memory, OpenError, ReadError, Recovery, Wal, copy};
 
 use crate::compact::keyed::{append, at_once, compact, fill, indexes, names, open, records, value};
 use crate::laws::{Records, check_kept, key_of};
@@ -179,7 +180,7 @@ fn another_generation_a_renamed_and_a_foreign_file_are_refused() {
     let wal = open(fork.clone());
     fill(&wal, 20);
     compact(&wal);
-    drop(wal);
+    wal.abandon();
     let foreign = names(&fork).swap_remove(0);
     let content_of_fork = fork.content(&foreign).expect("the file exists");
     let overlapping = open_with(&|copy| copy.set_content(&foreign, content_of_fork.clone()));
@@ -231,7 +232,7 @@ fn a_damaged_compacted_segment_is_ignored_if_the_replaced_ones_exist() {
         check_kept(&found, &all, |_| false).expect("only removed records reappear");
         compact(&wal);
         assert_eq!(records(&wal), all);
-        drop(wal);
+        wal.abandon();
         // Some old files are missing, so the damaged segment is needed.
         let copy = copy.fork();
         let some = names(&before);
@@ -320,7 +321,7 @@ fn a_copy_of_a_log_with_a_large_jump_is_not_longer() {
     fill(&wal, 14);
     compact(&wal);
     let all = records(&wal);
-    drop(wal);
+    wal.abandon();
     let (wal, _) = Wal::open_on(Memory::new(), config()).expect("the folder is empty");
     let copied = copy(&disk, &wal).expect("memory has room");
     assert!(copied.damaged.is_empty(), "{copied:?}");
@@ -347,7 +348,7 @@ fn a_copy_has_no_records_below_the_low_water_mark() {
     wal.truncate_prefix(Index(8)).expect("it is not held");
     assert_eq!(names(&disk).len(), 2);
     let all = records(&wal);
-    drop(wal);
+    wal.abandon();
     let (wal, _) = Wal::open_on(Memory::new(), config()).expect("the folder is empty");
     copy(&disk, &wal).expect("memory has room");
     assert_eq!(records(&wal), all);

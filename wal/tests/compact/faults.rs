@@ -4,7 +4,8 @@ use std::io;
 
 use quorate_core::Disk as _;
 use quorate_sim::{Disk, Op};
-use quorate_wal::{Compaction, CompactionError, Wal, WriteError};
+use quorate_wal::maintenance::CompactionError;
+use quorate_wal::{Compaction, Wal, WriteError};
 
 use crate::compact::keyed::{
     append, at_once, compact, fill, indexes, names, open, records, tombstone, value,
@@ -42,7 +43,7 @@ fn the_power_fails_at_each_change_of_a_compaction() {
             disk.cut_power_after(changes);
             let outcome = wal.compact(&at_once(), 1, key_of);
             assert_eq!(outcome.is_ok(), changes == total, "{changes}: {outcome:?}");
-            drop(wal);
+            wal.abandon();
             disk.fail_no_more();
             disk.crash(entropy);
             let several = names(&disk).len();
@@ -158,7 +159,7 @@ fn only_a_failed_sync_of_the_folder_poisons_the_log() {
                 assert!(matches!(wal.append("x").map(drop), Err(WriteError::Poisoned { .. })));
             }
         }
-        drop(wal);
+        wal.abandon();
         disk.crash(nth);
         check_kept(
             &all,
@@ -184,7 +185,7 @@ fn the_next_compaction_removes_files_that_could_not_be_removed() {
     compact(&wal);
     assert_eq!(names(&disk).len(), 2);
     let wal = {
-        drop(wal);
+        wal.abandon();
         disk.crash_losing_unsynced();
         open(disk)
     };

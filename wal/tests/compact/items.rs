@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_wal::{Batch, Compaction, Index, Keyed, Keying, Memory, Wal};
+use quorate_wal::maintenance::Keying;
+use quorate_wal::{Batch, Compaction, Index, Keyed, Memory, Wal};
 
 use super::keyed::{append, at_once, indexes, open, records};
 use crate::small::config;
@@ -123,7 +124,7 @@ proptest! {
         }
 
         let range = Index(1)..wal.next_index();
-        drop(wal);
+        wal.abandon();
         let wal = open(disk);
         prop_assert_eq!(wal.first_index()..wal.next_index(), range);
         prop_assert_eq!(view(&wal), model);

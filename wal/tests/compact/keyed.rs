@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::Disk;
-use quorate_wal::{Compacted, Compaction, Index, ReadError, Wal};
+use quorate_wal::maintenance::Compacted;
+use quorate_wal::{Compaction, Index, ReadError, Wal};
 
 use crate::laws::{Records, key_of};
 use crate::small::config;

@@ -24,10 +24,12 @@ fn a_kill_during_a_compaction_and_a_power_cut_while_opening_lose_nothing() {
                 let all = records(&wal);
                 disk.cut_power_after(killed_after);
                 _ = wal.compact(&at_once(), 1, key_of);
-                drop(wal);
+                wal.abandon();
                 disk.fail_no_more();
                 disk.cut_power_after(cut_after);
-                drop(Wal::open_on(disk.clone(), config()));
+                if let Ok((wal, _)) = Wal::open_on(disk.clone(), config()) {
+                    wal.abandon();
+                }
                 disk.fail_no_more();
                 disk.crash(entropy);
                 let opened = Wal::open_on(disk.clone(), config());

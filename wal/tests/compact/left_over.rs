@@ -121,7 +121,7 @@ fn a_compacted_segment_that_does_not_match_the_replaced_ones_is_removed() {
         let (of, wal) = begin(state, key);
         let policy = Compaction { segment_bytes: Some(1), ..at_once() };
         assert_eq!(wal.compact(&policy, 1, key_of).expect("memory has room").made, 1);
-        drop(wal);
+        wal.abandon();
         let name = names(&of).swap_remove(0);
         copy_files(&of, &disk, std::slice::from_ref(&name));
         let (wal, recovered) = Wal::open_on(disk.clone(), config()).expect("all is there");

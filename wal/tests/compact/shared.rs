@@ -6,9 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_sim::{Disk, Op};
-use quorate_wal::{
-    Compaction, CompactionError, Index, Memory, Retention, SnapshotConfig, Snapshots, Wal,
-};
+use quorate_wal::maintenance::CompactionError;
+use quorate_wal::{Compaction, Index, Memory, Retention, SnapshotConfig, Snapshots, Wal};
 
 use crate::compact::keyed::{
     append, at_once, compact, fill, indexes, open, records, tombstone, value,
@@ -78,7 +77,7 @@ fn held_records_are_not_compacted_whenever_the_hold_begins() {
     assert!(matches!(outcome, Err(CompactionError::Overtaken)), "{outcome:?}");
     assert_eq!(held.lock().as_ref().expect("it was taken").from(), Index(1));
     assert_eq!(indexes(&wal), [1, 2, 3, 4, 5]);
-    drop(wal);
+    wal.abandon();
     held.lock().take();
     let wal = open(disk);
     assert_eq!(indexes(&wal), [1, 2, 3, 4, 5], "its file is removed, too");

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::SplitMix64;
-use quorate_wal::{
-    Hold, Index, InstallError, Keep, SnapshotConfig, Snapshots, Tail, TailError, Visible, Wal,
-};
+use quorate_wal::snapshot::{InstallError, Keep};
+use quorate_wal::{Hold, Index, SnapshotConfig, Snapshots, Tail, TailError, Visible, Wal};
 
 use super::Busy;
 #[cfg(feature = "compact")]

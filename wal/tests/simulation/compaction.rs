@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Certainty as _, SplitMix64};
 use quorate_sim::Op;
-use quorate_wal::{Batch, Compaction, CompactionError, Compactor, Index, WriteError};
+use quorate_wal::maintenance::CompactionError;
+use quorate_wal::{Batch, Compaction, Compactor, Index, WriteError};
 
 use super::view::View;
 use super::{Busy, DiskIs, World, wall_ms_of};

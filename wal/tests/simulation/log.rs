@@ -257,7 +257,9 @@ impl World {
         self.actors = Actors::default();
         self.snapshotter.close();
         self.busy.forget();
-        self.wal = None;
+        if let Some(wal) = self.wal.take() {
+            wal.abandon();
+        }
     }
 
     fn crash(&mut self) -> Result<(), String> {

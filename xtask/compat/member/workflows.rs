@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use quorate::NodeId;
-use quorate_postgres::quorate_resilience::{Quota, SharedLimiter};
+use quorate_postgres::quorate_resilience::Quota;
+use quorate_postgres::quorate_resilience::rate::shared::{Request, Store as _};
 use quorate_postgres::sqlx::PgPool;
 use quorate_postgres::{Database, workflow};
 use quorate_transactions::workflow::{
@@ -60,7 +61,8 @@ impl Adapter for InDatabase {
 
     async fn resume(&self) -> Result {
         expect_later_token(self.database.election("leader")).await?;
-        SharedLimiter::new(self.database.limits()?, Quota::per_second(100)).check("key").await?;
+        // The constructors of `SharedLimiter` differ between the releases, but its requests do not.
+        self.database.limits()?.take(&Request::new("key", Quota::per_second(100), 1)).await?;
         self.trips.finish().await
     }
 }

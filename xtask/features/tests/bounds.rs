@@ -10,21 +10,21 @@ use quorate_wal::{NodeId, Wal};
 
 fn errors_of_wal() {
     is_error::<quorate_wal::ConfigError>();
-    is_error::<quorate_wal::CompactError>();
-    is_error::<quorate_wal::Why>();
+    is_error::<quorate_wal::entry_log::CompactError>();
+    is_error::<quorate_wal::recovery::Why>();
     is_error::<quorate_wal::OpenError>();
-    is_error::<quorate_wal::Unsupported>();
+    is_error::<quorate_wal::recovery::Unsupported>();
     is_error::<quorate_wal::WriteError>();
     is_error::<quorate_wal::ReadError>();
-    is_error::<quorate_wal::CompactionError>();
-    is_error::<quorate_wal::CopyError>();
+    is_error::<quorate_wal::maintenance::CompactionError>();
+    is_error::<quorate_wal::maintenance::CopyError>();
     is_error::<quorate_wal::RestoreError>();
     is_error::<quorate_wal::TailError>();
-    is_error::<quorate_wal::SnapshotWhy>();
-    is_error::<quorate_wal::OpenSnapshotsError>();
-    is_error::<quorate_wal::SnapshotWriteError>();
-    is_error::<quorate_wal::SnapshotReadError>();
-    is_error::<quorate_wal::InstallError>();
+    is_error::<quorate_wal::snapshot::SnapshotWhy>();
+    is_error::<quorate_wal::snapshot::OpenSnapshotsError>();
+    is_error::<quorate_wal::snapshot::SnapshotWriteError>();
+    is_error::<quorate_wal::snapshot::SnapshotReadError>();
+    is_error::<quorate_wal::snapshot::InstallError>();
     is_error::<quorate_wal::ParseIdError>();
 }
 
@@ -50,10 +50,10 @@ fn errors_of_consensus() {
 
 fn errors_of_membership() {
     is_error::<quorate_membership::ConfigError>();
-    is_error::<quorate_membership::JoinError>();
+    is_error::<quorate_membership::cluster::JoinError>();
     is_error::<quorate_membership::KeyringError>();
     is_error::<quorate_membership::NameCollision>();
-    is_error::<quorate_membership::NotJoined>();
+    is_error::<quorate_membership::cluster::NotJoined>();
     is_error::<quorate_membership::TooLarge>();
 }
 

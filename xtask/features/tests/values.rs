@@ -30,7 +30,7 @@ proptest! {
         check_id(paxos::Version(a));
         check_id(groups::ReplicaId::of(NodeId(a)));
         check_id(saga::SagaId(wide));
-        check_id(TransactionId { coordinator: NodeId(a), start: b, number: a ^ b });
+        check_id(TransactionId { coordinator: NodeId(a), generation: b, number: a ^ b });
         check_id(percolator::ClientId(a));
         check_id(percolator::RequestId { client: percolator::ClientId(a), sequence: b });
         check_id(primary::Index(a));

@@ -6,9 +6,10 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
+use quorate_clocks::lamport::LamportTime;
 use quorate_clocks::{
-    CausalContext, Dot, DottedVersion, DvvSet, Generation, IntervalTreeClock, LamportTime, NodeId,
-    Revision, Stamp, Timestamp, VectorClock, VersionVector,
+    CausalContext, Dot, DottedVersion, DvvSet, Generation, IntervalTreeClock, NodeId, Revision,
+    Stamp, Timestamp, VectorClock, VersionVector,
 };
 use quorate_core::Wire;
 use quorate_fuzz::check_decoder;

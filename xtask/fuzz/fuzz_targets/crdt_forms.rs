@@ -8,9 +8,10 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use quorate_core::Wire;
+use quorate_crdt::delta::Digest;
 use quorate_crdt::{
-    BoundedCounter, CausalLog, Crdt, Delta, Digest, GCounter, LwwMap, LwwRegister, Message,
-    MvRegister, OrMap, OrSet, PnCounter, Record, ReplicaId, RwSet,
+    BoundedCounter, CausalLog, Crdt, Delta, GCounter, LwwMap, LwwRegister, Message, MvRegister,
+    OrMap, OrSet, PnCounter, Record, ReplicaId, RwSet,
 };
 use quorate_fuzz::check_decoder;
 

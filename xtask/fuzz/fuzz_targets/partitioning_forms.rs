@@ -9,7 +9,8 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
 use quorate_core::Wire as _;
 use quorate_fuzz::with_memory_limit;
-use quorate_partitioning::{KeyHash as _, RedisSlots, Ring, Xxh64};
+use quorate_partitioning::hash::{KeyHash as _, Xxh64};
+use quorate_partitioning::{RedisSlots, Ring};
 
 fuzz_target!(|input: &[u8]| {
     assert!(RedisSlots::slot(input) < 16_384);

@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
 use quorate_core::{Instant, NodeId, Output, Protocol, Wire};
 use quorate_partitioning::mover::{self, Message};
-use quorate_partitioning::{Host, Mover, PartitionId, host};
+use quorate_partitioning::{Mover, PartitionHost, PartitionId, host};
 
 fuzz_target!(|input: &[u8]| {
     let mut input = Bytes::copy_from_slice(input);
@@ -21,8 +21,11 @@ fuzz_target!(|input: &[u8]| {
 
     let config = host::Config { serve_lease, ..host::Config::new(4) };
     let records: Vec<host::Record> = take(&mut input, flags >> 1 & 7);
-    let mut host = Host::new(config, records, 7, now);
-    assert_eq!(Host::new(config, host.records(), 7, now).records().count(), host.records().count());
+    let mut host = PartitionHost::new(config, records, 7, now);
+    assert_eq!(
+        PartitionHost::new(config, host.records(), 7, now).records().count(),
+        host.records().count()
+    );
 
     let config = mover::Config { serve_lease, ..mover::Config::new(4) };
     let records: Vec<mover::Record> = take(&mut input, flags >> 4 & 7);

@@ -6,8 +6,6 @@ use libfuzzer_sys::fuzz_target;
 
 #[path = "../../../examples/consensus/script/change.rs"]
 mod change;
-#[path = "../../../examples/shared/held.rs"]
-mod held;
 #[path = "../../../examples/consensus/script/node.rs"]
 mod node;
 #[path = "../../../examples/consensus/script/story.rs"]

@@ -22,9 +22,10 @@ use libfuzzer_sys::fuzz_target;
 use quorate_core::Disk as _;
 use quorate_fuzz::with_memory_limit;
 use quorate_wal::inspect::{self, Verdict};
+use quorate_wal::recovery::Why;
 use quorate_wal::{
     Batch, Compaction, Config, Damage, Index, Keyed, Memory, OpenError, Preallocate, ReadError,
-    Recovery, Wal, Why, copy, fuzzing,
+    Recovery, Wal, copy, fuzzing,
 };
 
 fuzz_target!(|input: &[u8]| {

@@ -64,6 +64,8 @@ const TARGETS: &[(&str, &str)] = &[
     ("consensus/src/raft/record.rs", "raft_record"),
     ("crates/quorate/src/coordination/work_queue/store.rs", "coordination_queue"),
     ("crates/core/src/wire.rs", "core_forms"),
+    ("crates/core/src/wire/collections.rs", "core_forms"),
+    ("crates/core/src/wire/scalars.rs", "core_forms"),
     ("crates/core/src/witness.rs", "core_forms"),
     ("crdt/src/bounded_counter.rs", "crdt_forms"),
     ("crdt/src/causal_log.rs", "crdt_forms"),

@@ -121,6 +121,7 @@ const CRATES: &[&[&str]] = &[
 /// The allowed dependencies within a floor. All others are refused, so that each crate stays small.
 const BESIDE: &[(&str, &[&str])] = &[
     ("cli", &["shards"]),
+    ("consensus", &["transport"]),
     ("crdt", &["clocks"]),
     ("object-store", &["clocks", "transport"]),
     ("pool", &["membership", "partitioning", "resilience", "transport"]),

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use quorate_clocks::{CachedSource, HybridClock, SystemSource, Timestamp};
+use quorate_clocks::source::CachedSource;
+use quorate_clocks::{HybridClock, SystemSource, Timestamp};
 use uhlc::{HLC, HLCBuilder, NTP64};
 
 use super::{FAMILY, Peer, peer, time};

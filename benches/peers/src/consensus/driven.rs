@@ -9,7 +9,7 @@ use quorate_consensus::raft::{
 };
 use quorate_consensus::{LogId, Membership, NodeId, Outcome, Proposals};
 use quorate_core::{Instant, Storage, StorageError, Timer as _, WriteId};
-use quorate_transport::{Application, Handle, Host, Network, TokioTimer, drive};
+use quorate_transport::{Application, Driver, Handle, Network, TokioTimer, drive};
 use tokio::sync::oneshot::{Receiver, Sender, channel};
 
 /// The handle of the leader.
@@ -31,8 +31,9 @@ pub async fn elect() -> Leader {
         let now = timer.now();
         let raft = Raft::new(Config::new(NodeId(id)), founders.clone(), id, now);
         let callers = Callers { proposals: Proposals::new(WAITING_MAX), reads: Vec::new() };
-        let (host, handle) = Host::new(raft.expect("there are three voters"), callers, WAITING_MAX);
-        tokio::spawn(drive(host, network.join(NodeId(id)), NoDisk::default(), timer));
+        let (driver, handle) =
+            Driver::new(raft.expect("there are three voters"), callers, WAITING_MAX);
+        tokio::spawn(drive(driver, network.join(NodeId(id)), NoDisk::default(), timer));
         handle
     };
     let handles = [1, 2, 3].map(start);
@@ -56,8 +57,7 @@ impl Leader {
     pub async fn write(&self, payload: Bytes) {
         let (done, is_done) = channel();
         let command = move |raft: &mut Raft, callers: &mut Callers, now| {
-            let index = raft.propose(now, payload).expect("the node is the leader");
-            let id = LogId { term: raft.status().term, index };
+            let id = raft.propose(now, payload).expect("the node is the leader");
             callers.proposals.insert(id, done).expect("the queue has room");
         };
         self.wait(command, is_done).await;

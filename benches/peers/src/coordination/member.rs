@@ -12,8 +12,8 @@ use quorate::{Config, NodeId};
 use quorate_consensus::raft::Role;
 use tokio::time::timeout;
 
-use crate::members::Processes;
 use super::{LOCK, Load, TIMEOUT};
+use crate::members::Processes;
 
 /// Three running members. They are killed when this value is dropped.
 pub struct Members(Processes);

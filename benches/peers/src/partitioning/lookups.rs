@@ -7,9 +7,9 @@ use hashring::HashRing;
 use hrw_hash::HrwNodes;
 use jumphash::JumpHasher;
 use maglev_hash::MaglevTable;
+use quorate_partitioning::hash::KeyHash as _;
 use quorate_partitioning::{
-    JumpNodes, Ketama, KeyHash as _, Maglev, Node, NodeId, Placement, Rendezvous, Ring, TableSize,
-    Xxh3, jump,
+    JumpNodes, Ketama, Maglev, Node, NodeId, Placement, Rendezvous, Ring, TableSize, Xxh3, jump,
 };
 
 use super::{FAMILY, SameHash, each, keys};

@@ -13,10 +13,9 @@ use quorate_resilience::balance::{
     StaticStride,
 };
 use quorate_resilience::breaker::Window;
+use quorate_resilience::rate::Keyed;
 use quorate_resilience::retry::{Budget, Class, Policy, Retry, retry};
-use quorate_resilience::{
-    Balancer, CircuitBreaker, Endpoint, Endpoints, Gcra, Instant, Keyed, Quota,
-};
+use quorate_resilience::{Balancer, CircuitBreaker, Endpoint, Endpoints, Gcra, Instant, Quota};
 use quorate_sim::VirtualTime;
 
 use super::breakers::{breaker, consecutive, last_48, one_minute, succeed};

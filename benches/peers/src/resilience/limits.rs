@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use governor::RateLimiter;
 use governor::clock::FakeRelativeClock;
-use quorate_resilience::{Gcra, Instant, Keyed, Quota};
+use quorate_resilience::rate::Keyed;
+use quorate_resilience::{Gcra, Instant, Quota};
 use ratelimit::{Builder, Clock};
 
 use super::{COUNT, FAMILY, HOUR, SECOND};

@@ -55,7 +55,7 @@ enum Side {
 
 impl Side {
     async fn limiter(url: &str, batch: u32) -> io::Result<Self> {
-        let mut config = Config::new(Quota::per_second(RATE));
+        let mut config = Config::new("api", Quota::per_second(RATE));
         config.batch = batch;
         config.timeout = Duration::from_secs(30);
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_core::{Instant, NodeId, Timer as _};
 use quorate_transactions::two_phase::{Config, Delivery};
 use quorate_transactions::{Decision, TwoPhaseCommit, Vote};
-use quorate_transport::{Application, Host, Network, TokioTimer, drive};
+use quorate_transport::{Application, Driver, Network, TokioTimer, drive};
 use quorate_wal::RecordStore;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -41,8 +41,8 @@ pub async fn ours(count: u32) -> io::Result<Cost> {
         let core = TwoPhaseCommit::new(Config::new(id), [], timer.now());
         let (done, end) = oneshot::channel();
         let node = Node { unbegun: count, unapplied: count, done: Some(done) };
-        let (host, handle) = Host::new(core.map_err(io::Error::other)?, node, 1);
-        drivers.spawn(drive(host, network.join(id), log, timer));
+        let (driver, handle) = Driver::new(core.map_err(io::Error::other)?, node, 1);
+        drivers.spawn(drive(driver, network.join(id), log, timer));
         handles.push(handle);
         ends.push(end);
     }

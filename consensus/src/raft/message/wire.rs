@@ -48,8 +48,8 @@ impl Body {
                 (VOTE_REQUEST, flags(*kind == VoteKind::PreVote, *kind == VoteKind::Forced))
             }
             Self::Vote { is_pre_vote, granted } => (VOTE, flags(*is_pre_vote, *granted)),
-            Self::Beat { .. } => (BEAT, 0),
-            Self::BeatReply { .. } => (BEAT_REPLY, 0),
+            Self::Heartbeat { .. } => (BEAT, 0),
+            Self::HeartbeatReply { .. } => (BEAT_REPLY, 0),
             Self::Append { .. } => (APPEND, 0),
             Self::AppendReply { result, .. } => {
                 (APPEND_REPLY, flags(false, matches!(result, Appended::Rejected { .. })))
@@ -85,10 +85,10 @@ impl Body {
             | Self::Promise { last }
             | Self::Pull { after: last } => put(&[last.index.0, last.term.0]),
             Self::Vote { .. } | Self::TimeoutNow | Self::Prepare => {}
-            Self::Beat { round, commit_index, match_index, echo, confirmed } => {
+            Self::Heartbeat { round, commit_index, match_index, echo, confirmed } => {
                 put(&[*round, commit_index.0, match_index.0, *echo, *confirmed]);
             }
-            Self::BeatReply { round, received } => put(&[*round, received.0]),
+            Self::HeartbeatReply { round, received } => put(&[*round, received.0]),
             Self::Append { round, previous, commit_index, entries } => {
                 put(&[*round, previous.index.0, previous.term.0, commit_index.0]);
                 encode_entries(entries, out);
@@ -108,9 +108,9 @@ impl Body {
             Self::InstallReply { last, next_offset } => {
                 put(&[last.index.0, last.term.0, *next_offset]);
             }
-            Self::ReadRequest(request) => put(&[request.incarnation, request.counter]),
+            Self::ReadRequest(request) => put(&[request.generation, request.counter]),
             Self::ReadReply { request, index } => {
-                put(&[request.incarnation, request.counter, index.map_or(0, |index| index.0)]);
+                put(&[request.generation, request.counter, index.map_or(0, |index| index.0)]);
             }
             Self::LogLost { from: index } | Self::Refill { to: index } => put(&[index.0]),
             Self::Pulled { previous, entries } => {
@@ -130,16 +130,17 @@ impl Body {
                 Self::VoteRequest { last: take_log_id(input)?, kind }
             }
             VOTE => Self::Vote { is_pre_vote: first, granted: second },
-            BEAT => Self::Beat {
+            BEAT => Self::Heartbeat {
                 round: input.try_get_u64_le()?,
                 commit_index: take_index(input)?,
                 match_index: take_index(input)?,
                 echo: input.try_get_u64_le()?,
                 confirmed: input.try_get_u64_le()?,
             },
-            BEAT_REPLY => {
-                Self::BeatReply { round: input.try_get_u64_le()?, received: take_index(input)? }
-            }
+            BEAT_REPLY => Self::HeartbeatReply {
+                round: input.try_get_u64_le()?,
+                received: take_index(input)?,
+            },
             APPEND => Self::decode_append(input)?,
             APPEND_REPLY => {
                 let round = input.try_get_u64_le()?;
@@ -236,7 +237,7 @@ fn take_entries(previous: LogId, input: &mut Bytes) -> Result<Vec<Entry>, Decode
 }
 
 fn take_request(input: &mut Bytes) -> Result<ReadRequest, DecodeError> {
-    Ok(ReadRequest { incarnation: input.try_get_u64_le()?, counter: input.try_get_u64_le()? })
+    Ok(ReadRequest { generation: input.try_get_u64_le()?, counter: input.try_get_u64_le()? })
 }
 
 const VERSION: u8 = 1;

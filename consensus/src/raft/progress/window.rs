@@ -47,7 +47,7 @@ impl Window {
     }
 
     /// Handles the reply to a heartbeat that was sent while `inflight_bytes` were unacknowledged.
-    pub(super) fn handle_beat_reply(
+    pub(super) fn handle_heartbeat_reply(
         &mut self,
         config: &Config,
         round_trip: Duration,

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use quorate_wal::DirectoryLock;
 use quorate_wal::data_dir::{Contents, DataDir, HOST_OWNER, Place};
+use quorate_wal::disk::DirectoryLock;
 
 use super::catalog::Catalog;
 use super::config::invalid;

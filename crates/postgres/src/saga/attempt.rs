@@ -66,8 +66,7 @@ async fn attempt(context: &Context, task: Task, token: i64, age: Duration) -> At
     let began = Instant::now();
     let saga = task.saga().0;
     let key = task.start().map(|start| &start.id);
-    let timeout = task.timeout().unwrap_or(context.config.attempt_timeout);
-    let call = supervise(timeout, async { (context.act)(task.clone()).await });
+    let call = supervise(task.timeout(), async { (context.act)(task.clone()).await });
     let call = in_span!(
         call,
         "attempt",

@@ -43,13 +43,13 @@ pub struct Config {
     pub min_pause: Duration,
     /// The limit of the exponential backoff between attempts, which has jitter. Default: 30 s.
     pub max_pause: Duration,
-    /// How long an attempt may run before it is cancelled, with an unknown effect. Default: 60 s.
+    /// How long an attempt may run before it is cancelled, with an unknown effect. It doubles
+    /// after each timeout of a step, up to 64 times this value. Default: 60 s.
     pub attempt_timeout: Duration,
     /// The longest pause between two polls for due sagas. A replica polls sooner after it has
     /// submitted or finished a saga. Default: 100 ms.
     pub poll_interval: Duration,
-    /// The maximum number of steps in a definition, and of steps and waits in a workflow's history.
-    /// Default: 4,096.
+    /// The maximum number of steps in a definition. Default: 4,096.
     pub max_steps: usize,
     /// The size at which a workflow's history accepts no more steps or signals. The history
     /// includes all inputs, outputs and signals, and is loaded after every wait. At most 256 MiB.

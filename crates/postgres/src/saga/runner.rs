@@ -35,6 +35,7 @@ use crate::meter::Count;
 use crate::worker::{ERROR_PAUSE_MIN, POLL_PAUSE_MIN, Stop, blocking_limit, random_number};
 
 /// The input of the runner from other tasks.
+#[expect(clippy::large_enum_variant, reason = "the large variant is the frequent one")]
 pub(super) enum Message {
     /// A task of a saga has finished.
     Ended(Attempt),

@@ -9,13 +9,14 @@ use quorate_transactions::workflow::internal::Outgoing;
 use sqlx::postgres::PgRow;
 use sqlx::{PgConnection, PgTransaction, Row as _};
 
-use super::{Error, Handle, Value};
+use super::status::HISTORY;
+use super::{Error, Handle, Receipt, Value};
 use crate::link::{Session, bigint};
 use crate::saga::SagaId;
 use crate::saga::queue::count_of;
 
 /// Whether a signal was accepted. After an error, nothing has been written.
-type Verdict = Result<(), Error>;
+type Verdict = Result<Receipt, Error>;
 
 impl Handle {
     /// Sends the signal `name`, which is stored until the function waits for it.
@@ -25,10 +26,11 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// [`Error::UnknownSaga`] if the saga has not been submitted, [`Error::Ended`] if its function
-    /// has ended, and [`Error::Mismatch`] for a retry with a different value. [`Error::TooLarge`],
+    /// [`Error::UnknownSaga`] if the saga has not been submitted, and [`Error::Ended`] if its
+    /// function has ended. A retry gets [`Error::NeedsKey`] if the function waits for `name` again,
+    /// and [`Error::Mismatch`] if it has a different value. [`Error::TooLarge`],
     /// [`Error::TooManySignals`] or [`Error::HistoryFull`] if a limit is reached.
-    pub async fn signal(&self, name: &str, value: impl Value) -> Result<(), Error> {
+    pub async fn signal(&self, name: &str, value: impl Value) -> Result<Receipt, Error> {
         self.signal_with_key(name, "", value).await
     }
 
@@ -43,7 +45,7 @@ impl Handle {
         name: &str,
         key: &str,
         value: impl Value,
-    ) -> Result<(), Error> {
+    ) -> Result<Receipt, Error> {
         let database = self.workflows.database();
         let row_id = self.row_id()?;
         let outgoing = Outgoing::new(name, key, value, database.config().max_payload_bytes)?;
@@ -69,7 +71,7 @@ impl Handle {
         tx: &mut PgTransaction<'_>,
         name: &str,
         value: impl Value,
-    ) -> Result<(), Error> {
+    ) -> Result<Receipt, Error> {
         let database = self.workflows.database();
         let outgoing = Outgoing::new(name, "", value, database.config().max_payload_bytes)?;
         self.store(tx, self.row_id()?, &outgoing).await.map_err(|error| database.explain(error))?
@@ -90,14 +92,21 @@ impl Handle {
             let finished = query(FINISHED).fetch_optional(tx).await?;
             return self.check_late_signal(finished.as_ref(), outgoing);
         };
+        let is_undoing: bool = saga.try_get("is_undoing")?;
 
         // A retry succeeds if it has the same value as the original.
         let find = query(EARLIER_SIGNAL).bind(signal.name.as_bytes()).bind(signal.key.as_bytes());
         if let Some(first) = find.fetch_optional(&mut *tx).await? {
+            if signal.key.is_empty() && !is_undoing {
+                let history = self.history_of(&query(HISTORY).fetch_one(tx).await?)?;
+                if history.awaits_another(signal) {
+                    return Ok(Err(Error::NeedsKey));
+                }
+            }
             return Ok(outgoing.check_repeat(first.try_get("value")?));
         }
         // A compensating saga has left its function, so nothing would consume the signal.
-        if saga.try_get("is_undoing")? {
+        if is_undoing {
             return Ok(Err(Error::Ended));
         }
 
@@ -112,7 +121,7 @@ impl Handle {
         let insert = query(INSERT).bind(signal.name.as_bytes()).bind(signal.key.as_bytes());
         insert.bind(&signal.value[..]).bind(bigint(signal.bytes())).execute(tx).await?;
         self.workflows.wake();
-        Ok(Ok(()))
+        Ok(Ok(Receipt::First))
     }
 
     /// Handles a signal for a saga that is not open. Only the retry of an earlier signal succeeds.

@@ -130,7 +130,7 @@ const STATUS: &str = "
     from {schema}.sagas where id = $1::numeric and key is not null and outcome is not null";
 
 /// A finished workflow has its history in one column, and an open one in `saga_changes`.
-const HISTORY: &str = "
+pub(super) const HISTORY: &str = "
     select input, coalesce(history, (
         select string_agg(change, '' order by position) from {schema}.saga_changes where saga = s.id
     )) as history

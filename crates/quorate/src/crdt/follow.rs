@@ -6,7 +6,8 @@ use std::time::Duration;
 use quorate_core::Certainty as _;
 use quorate_crdt::Timestamp;
 use quorate_host::RequestError;
-use quorate_membership::{Change, Changes, Cluster};
+use quorate_membership::cluster::Changes;
+use quorate_membership::{Change, Cluster};
 
 use super::members::{self, Listing, Members};
 use super::{Replicated, service};

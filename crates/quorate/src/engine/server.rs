@@ -50,7 +50,7 @@ pub struct Server<B> {
 }
 
 /// The driver of a node, and its storage.
-pub(crate) struct Driver<R, S> {
+pub(crate) struct Driven<R, S> {
     pub(crate) runner: R,
     pub(crate) storage: S,
     /// Gets the result once the directory and the ports are free.
@@ -153,7 +153,7 @@ impl<B> Server<B> {
     pub(crate) fn run<P, A, S>(
         self,
         backend: Arc<B>,
-        driver: Driver<Runner<P, A>, S>,
+        driven: Driven<Runner<P, A>, S>,
         close: impl FnOnce() + Send + 'static,
     ) where
         B: Backend,
@@ -162,7 +162,7 @@ impl<B> Server<B> {
         A: Application<P> + 'static,
         S: Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static,
     {
-        let Driver { runner, storage, ended } = driver;
+        let Driven { runner, storage, ended } = driven;
         if let Some(checked) = &self.checked {
             checked.publish(&self.config, &runner.progress);
         }

@@ -9,7 +9,7 @@ use futures::channel::oneshot;
 use futures::{FutureExt as _, StreamExt as _};
 use quorate_core::{NodeId, Protocol, Storage, Wire};
 use quorate_host::internal::Opening;
-use quorate_transport::{Application, Host};
+use quorate_transport::{Application, Driver};
 
 use super::{Buffered, Ranges, Sharded};
 use crate::engine::admin::meter::{Stopwatch, Timed};
@@ -23,7 +23,7 @@ use crate::engine::server::files::Files;
 use crate::engine::server::part::NodeOperations;
 use crate::engine::server::running::Runner;
 use crate::engine::server::service::{Authorizer, Backend as _};
-use crate::engine::server::{Driver, Server, Sockets, closing};
+use crate::engine::server::{Driven, Server, Sockets, closing};
 use crate::engine::state::backlog::Backlogs;
 use crate::{ClusterId, Config, Reason, StartError, Status, StopError};
 
@@ -99,8 +99,8 @@ impl<R: Ranges> Server<Sharded<R>> {
     pub fn run_sharded<P, A>(
         self,
         backend: Sharded<R>,
-        (host, storage): (
-            Host<P, A>,
+        (driver, storage): (
+            Driver<P, A>,
             impl Storage<P::Record, Query = P::Query, Answer = P::Answer> + 'static,
         ),
         end: oneshot::Receiver<Result<(), StopError>>,
@@ -113,10 +113,11 @@ impl<R: Ranges> Server<Sharded<R>> {
     {
         let (presence, dropped) = oneshot::channel();
         let progress = Arc::clone(&backend.resources.progress);
-        let runner = Runner { id: backend.resources.authorizer.node, host, end, dropped, progress };
+        let runner =
+            Runner { id: backend.resources.authorizer.node, driver, end, dropped, progress };
         let backend = Arc::new(backend);
         let (ended, result) = oneshot::channel();
-        self.run(Arc::clone(&backend), Driver { runner, storage, ended }, close);
+        self.run(Arc::clone(&backend), Driven { runner, storage, ended }, close);
 
         let ending =
             result.map(|result| result.unwrap_or(Err(StopError::Aborted))).boxed().shared();

@@ -7,12 +7,13 @@ use futures::future::{self, BoxFuture, FutureExt as _, ready};
 use quorate_core::{Runtime as _, Timer as _};
 use quorate_host::internal::{Kind, Members, Operations, Value, gauge, listen};
 use quorate_host::{Host, PartStatus, StartError};
+use quorate_membership::cluster::NotJoined;
 use quorate_membership::host::{self, Agent, Driver};
-use quorate_membership::{Cluster, Config, Instant, NotJoined};
+use quorate_membership::{Cluster, Config, Instant};
 
 use super::task::{HostedMember, member_address};
 
-impl host::Host<crate::host::Marker> for Host {
+impl host::ClusterHost<crate::host::Marker> for Host {
     type Error = StartError;
 
     async fn start_member(&self, tune: impl FnOnce(&mut Config)) -> Result<Cluster, StartError> {

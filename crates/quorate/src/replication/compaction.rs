@@ -6,7 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use quorate_core::StorageError;
 use quorate_host::RequestError;
 use quorate_replication::primary::Index;
-use quorate_wal::{Compacted, Compaction, CompactionError, Keying};
+use quorate_wal::Compaction;
+use quorate_wal::maintenance::{Compacted, CompactionError, Keying};
 use tokio::sync::oneshot;
 
 use super::Replica;

@@ -18,7 +18,7 @@ use quorate_transport::any_runtime::current_runtime;
 
 type Hosted = Running<Executor, Dispatcher>;
 
-impl host::Host<crate::host::Marker> for Host {
+impl host::SagaHost<crate::host::Marker> for Host {
     async fn start_sagas(
         &self,
         name: &str,

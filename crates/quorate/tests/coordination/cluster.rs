@@ -131,8 +131,8 @@ impl<M: Member> Cluster<M> {
     }
 
     pub(crate) fn crash(&mut self, process: usize) {
+        self.processes[process].disk.crash(self.random.next_u64());
         let disk = std::mem::replace(&mut self.processes[process], Process::new()).disk;
-        disk.crash(self.random.next_u64());
         self.processes[process].disk = disk;
     }
 

@@ -76,7 +76,7 @@ async fn members_come_from_a_cluster_and_stay_when_they_leave_it() {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let mut config = quorate_membership::Config::new(NodeId(id), socket.local_addr().unwrap());
         config.probe_interval = Duration::from_millis(200);
-        let cluster = Cluster::join(config, socket, seeds, |_| {}).unwrap();
+        let cluster = Cluster::join("test", config, socket, seeds, |_| {}).unwrap();
         let mut config = node_config(&site, id, &[]);
         config.peers.insert(NodeId(id), "127.0.0.1:0".to_owned());
         let node = Replicated::start(config).await.unwrap();

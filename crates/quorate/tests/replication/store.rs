@@ -130,7 +130,8 @@ async fn a_record_of_a_newer_format_fails_the_start() {
     let site = Site::new();
     let config = node_config(&site, 1, &[1]);
     start(config.clone()).await.put("k", "v", One).await.unwrap();
-    let (wal, _) = quorate_wal::Wal::open(&config.data, quorate_wal::Config::default()).unwrap();
+    let directory = quorate_wal::Directory::new(&config.data).unwrap();
+    let (wal, _) = quorate_wal::Wal::open_on(directory, quorate_wal::Config::default()).unwrap();
     drop(wal.append("\x02").unwrap());
     wal.close().unwrap();
     let error = Store::start(config).await.unwrap_err();

@@ -8,12 +8,12 @@ use quorate::quorate_consensus::raft::{self, Body};
 use quorate::quorate_core::{SplitMix64, Storage as _, Wire as _, varint};
 use quorate::simulated::{self, Limits, Message, Options, Relay};
 use quorate::{Config, NodeId};
+use quorate_consensus::raft::StoredLog;
 use quorate_sim::{Bandwidth, Boot, ByteLimit, FaultKind, Faults, Records, Refused, Suite, World};
 
 use super::SEEDS;
 use super::cluster::{Cluster, Machines, SameStates, encode};
 use super::list::Command;
-use crate::held::Held;
 
 /// A follower writes long commands, and is then emptied and filled again, with one stall.
 #[test]
@@ -78,7 +78,7 @@ impl Machines for Patient {
     type Storage = Records<Relay>;
 
     fn boot(&self, boot: &Boot<'_, Relay>) -> Result<(Relay, Records<Relay>), Refused> {
-        let storage = boot.records(|records, query| Held::near(records, &query).answer(query));
+        let storage = boot.records(|records, query| StoredLog::answer_from(records, &query));
         let mut config = Config::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
         config.request_timeout = Duration::from_secs(120);
         let limits = Limits {

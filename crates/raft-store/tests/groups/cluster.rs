@@ -117,7 +117,7 @@ impl Cluster {
 
     pub(super) fn write(&mut self, node: u32) -> Index {
         let now = self.now;
-        let index = self.raft(node).propose(now, "x".into()).expect("it leads");
+        let index = self.raft(node).propose(now, "x".into()).expect("it leads").index;
         self.settle();
         index
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes, BytesMut};
 use quorate_consensus::groups::{self, Groups, Message, OfReplica, ReplicaId};
 use quorate_consensus::raft::{Config, Delivery, Event, Raft, ReadId, ReadPolicy, Role};
-use quorate_consensus::{Index, LogId, Membership, NodeId, Outcome, Payload, Proposals};
+use quorate_consensus::{Index, Membership, NodeId, Outcome, Payload, Proposals};
 use quorate_core::{SplitMix64, Storage as _, Wire as _};
 use quorate_harness::campaign;
 use quorate_raft_store::GroupStore;
@@ -260,8 +260,7 @@ impl System for Cluster {
             let Ok(read) = raft.read(now, policy) else { return refusal };
             counter.reads.insert(read, id);
         } else {
-            let Ok(index) = raft.propose(now, bytes_of(id.unique())) else { return refusal };
-            let at = LogId { term: raft.status().term, index };
+            let Ok(at) = raft.propose(now, bytes_of(id.unique())) else { return refusal };
             counter.proposals.insert(at, id).expect("the table is large");
         }
         Invoked::Started

@@ -25,7 +25,7 @@ pub struct Config {
     /// Whether commits pause while fewer than `min_in_sync` replicas keep up. Lagging backups then
     /// stay in the in-sync set, so one of them can take over automatically if the primary loses its
     /// disk. The cost is that readers see no new entries during the pause. Without this setting, an
-    /// entry that is committed while only the primary is in sync has one copy. Default: `false`.
+    /// entry that is committed while only the primary is in sync has one copy. Default: `true`.
     ///
     /// A new primary still commits the entries that it has inherited, because readers may have
     /// seen them. If it must drop a silent backup for that, this backup cannot lead.
@@ -70,7 +70,7 @@ impl Config {
         Self {
             id,
             min_in_sync: 2,
-            holds_commits: false,
+            holds_commits: true,
             heartbeat_interval: Duration::from_secs(1),
             primary_timeout: Duration::from_secs(5),
             max_lag: Duration::from_secs(10),

@@ -24,7 +24,8 @@ use std::{fmt, io};
 
 use parking_lot::Mutex;
 use quorate_core::{Bytes, DecodeError, Disk, Storage, StorageError, WriteId};
-use quorate_wal::{Config, Directory, Preallocate, Recovery, Why};
+use quorate_wal::recovery::Why;
+use quorate_wal::{Config, Directory, Preallocate, Recovery};
 use thiserror::Error;
 
 use self::files::Files;
@@ -143,8 +144,7 @@ impl LogStore {
     ///
     /// See [`OpenError`].
     pub fn open(path: impl AsRef<Path>, config: Config) -> Result<Self, OpenError> {
-        let failed = |source| quorate_wal::OpenError::Io { doing: "open the directory", source };
-        Self::open_on(Directory::new(path.as_ref()).map_err(failed)?, config)
+        Self::open_on(Directory::for_log(path)?, config)
     }
 }
 
@@ -219,6 +219,8 @@ impl<D: Disk + 'static> LogStore<D> {
     /// See [`OpenError`].
     pub fn open_inline(disk: D, config: Config) -> Result<Self, OpenError> {
         let files = Files::open(disk, config)?;
+        // Only the thread of `open_on` closes the log.
+        files.wal.clone().abandon();
         let shared = Shared {
             files,
             appended: Mutex::default(),

@@ -8,7 +8,8 @@ use quorate::internal::{CopyMessage, Table, Ticket, TrialResult, decode_result, 
 use quorate::{ClientError, NodeId};
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Index, LogId, Term, groups};
-use quorate_partitioning::{KeyRange, RangeId};
+use quorate_partitioning::RangeId;
+use quorate_partitioning::range_map::KeyRange;
 
 use super::*;
 use crate::catalog::{Edit, Listing, Member, Move, Operation, Row, Stage};

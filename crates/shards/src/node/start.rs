@@ -11,7 +11,7 @@ use quorate::store::Store;
 use quorate::{Config, Machine, StartError};
 use quorate_core::Timer as _;
 use quorate_raft_store::GroupStore;
-use quorate_transport::Host;
+use quorate_transport::Driver;
 use quorate_wal::Wal;
 use quorate_wal::data_dir::Upkeep;
 
@@ -68,7 +68,7 @@ pub(crate) async fn start<S: Machine>(
         bad_frames: 0,
     };
     // Requests and the work of the state have their own limits, and no report may be lost.
-    let (host, handle) = Host::new(relay, dispatcher, usize::MAX);
+    let (driver, handle) = Driver::new(relay, dispatcher, usize::MAX);
     server.add_upkeep(super::skips::write_notes(setup.config.clone(), handle.clone(), notes));
 
     let worker =
@@ -99,7 +99,7 @@ pub(crate) async fn start<S: Machine>(
         _ = wal.close();
     };
     let backend = Sharded { ranges: Remote(Arc::new(node)), resources };
-    let running = server.run_sharded(backend, (host, log), ended, close);
+    let running = server.run_sharded(backend, (driver, log), ended, close);
     super::recovery::finish_offline(&running).await?;
     Ok((running, queries))
 }

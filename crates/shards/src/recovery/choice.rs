@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_consensus::groups::ReplicaId;
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use super::{Assignment, Inventory, NO_DATA, NUMBER_GAP, NewRange, Survey, Survivor};
 use crate::Layout;

@@ -7,7 +7,7 @@ use quorate::{ClientError, NodeId};
 use quorate_codec::node::hash_bytes;
 use quorate_core::{SplitMix64, Wire};
 use quorate_host::internal::AnyRuntime;
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use super::Choice;
 use crate::catalog::Stage;

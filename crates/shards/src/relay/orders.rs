@@ -144,6 +144,8 @@ impl Relay {
     }
 
     pub(super) fn propose_command(&mut self, number: u32, command: &Command) {
-        self.propose_change(number, |raft, now| raft.propose(now, command.to_bytes()));
+        self.propose_change(number, |raft, now| {
+            raft.propose(now, command.to_bytes()).map(|id| id.index)
+        });
     }
 }

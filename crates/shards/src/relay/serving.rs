@@ -81,9 +81,9 @@ impl Relay {
         let command = Command::Writes { time, writes: batch.writes };
         let mut data = BytesMut::with_capacity(batch.bytes);
         command.encode(&mut data);
-        let index = self.raft_mut(number).and_then(|raft| raft.propose(now, data.freeze()).ok());
+        let id = self.raft_mut(number).and_then(|raft| raft.propose(now, data.freeze()).ok());
 
-        if index.is_none()
+        if id.is_none()
             && let Command::Writes { writes, .. } = command
         {
             for write in writes {

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use quorate::internal::Export;
 use quorate::{ClientError, Machine};
 use quorate_core::Wire;
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use super::{State, keys};
 use crate::backup::{PageRequest, PageResponse, Record};

@@ -11,7 +11,7 @@ use quorate::internal::{CopyMessage, Piece, PieceRequest, Table, take_field};
 use quorate::{Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
 use quorate_core::{DecodeError, Wire, varint};
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use super::{ReplicaMeta, Report, State, VERSION, keys};
 use crate::halt::Consent;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate::{Machine, Pairs};
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use super::{ReplicaMeta, State, keys};
 

@@ -18,7 +18,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 pub(super) fn meta(number: u32) -> Vec<u8> {
     [METAS, &number.to_be_bytes()].concat()

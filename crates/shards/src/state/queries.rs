@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use quorate::internal::{KeyError, encode_request, encode_result};
 use quorate::{ClientError, Machine, Query};
 use quorate_core::Wire;
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use super::{State, keys};
 use crate::form::Varint;

@@ -7,7 +7,7 @@ use quorate::{Machine, StopError};
 use quorate_consensus::groups::ReplicaId;
 use quorate_consensus::{Index, LogId, Term};
 use quorate_core::Wire;
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use super::{ReplicaMeta, Report, State, VERSION, corrupt, keys};
 use crate::catalog::{Catalog, Edit, Listing, Operation, Row};

@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use quorate::internal::{Buffered, StagedBackup, take_field};
 use quorate::{ConfigError, Machine, StartError, StopError};
 use quorate_core::Wire;
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use super::{ReplicaMeta, State, keys};
 use crate::backup::{Header, Record};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate::internal::{Buffered, encode_result};
 use quorate_core::Wire;
-use quorate_partitioning::KeyRange;
+use quorate_partitioning::range_map::KeyRange;
 
 use super::{ReplicaMeta, keys};
 use crate::command::SpanCommand;

@@ -1,5 +1,7 @@
 //! The state of a key: the cells of its row. The empty key also has the cell of the oracle.
 
+use std::time::Duration;
+
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate::internal::horizon_of;
 use quorate::{Data, DiskMachine, OnDisk, Query};
@@ -127,8 +129,9 @@ impl Query<Rows> for ReadOracle {
 
 impl Oracle {
     pub(crate) fn tick(&mut self, wall: Wall) {
-        let builder =
-            HybridState::builder().recover(Timestamp::MIN, Timestamp::from_u64(self.last));
+        // Timestamps only have to rise, even after a wall clock was set back.
+        let builder = HybridState::builder().max_lead(Duration::MAX);
+        let builder = builder.recover(Timestamp::MIN, Timestamp::from_u64(self.last));
         let mut clock = builder.state().expect("the default limits are valid");
         // A `Wall` ends in the year 2554, and timestamps in the year 10889.
         self.last = clock.tick(wall).expect("there are later timestamps").as_u64();

@@ -97,7 +97,8 @@ fn ordered() -> Site {
 }
 
 fn key_in(hashes: &KeyRange) -> String {
-    use quorate_partitioning::{KeyHash as _, Xxh3};
+    use quorate_partitioning::Xxh3;
+    use quorate_partitioning::hash::KeyHash as _;
     let mut keys = (0..1000).map(|key| key.to_string());
     keys.find(|key| hashes.contains(&Xxh3.hash(key.as_bytes()).to_be_bytes())).unwrap()
 }

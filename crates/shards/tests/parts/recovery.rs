@@ -1,7 +1,8 @@
 //! Recoveries of sharded clusters, in virtual time.
 
 use quorate::{ClientError, NodeId, OnDisk, StopError};
-use quorate_partitioning::{KeyHash as _, Xxh3};
+use quorate_partitioning::Xxh3;
+use quorate_partitioning::hash::KeyHash as _;
 use quorate_shards::{KeyRange, Layout, Shards};
 
 use super::backups::{Cells, POISONED, RESTORED, names, open, start_all};

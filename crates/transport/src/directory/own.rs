@@ -4,8 +4,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_wal::DirectoryLock;
-use quorate_wal::data_dir::{Contents, DataDir, RunConfig, Upkeep};
+use quorate_wal::data_dir::{Contents, DataDir, OWNER_LOCK, RunConfig, Upkeep};
+use quorate_wal::disk::DirectoryLock;
 
 use super::{Config, Opened, StartError, log};
 use crate::any_runtime::AnyRuntime;
@@ -42,7 +42,7 @@ impl OwnDirectory {
         if !is_owned(config, &files)? && !config.creates_directory {
             return Err(no_data());
         }
-        let lock = files.lock(LOCK).map_err(|error| match error.kind() {
+        let lock = files.lock(OWNER_LOCK).map_err(|error| match error.kind() {
             io::ErrorKind::WouldBlock => StartError::InUse { path: config.path() },
             _ => config.failed()(error),
         })?;
@@ -230,5 +230,3 @@ pub const PEERS_FILE: &str = "PEERS";
 
 /// The subdirectories in which a `Replica` keeps its logs.
 const SUBDIRECTORIES: [&str; 2] = ["log", "roles"];
-
-const LOCK: &str = "NODE.lock";

@@ -20,7 +20,7 @@ use super::abandoned::{self, CoreThread, Starting};
 use super::user_runtime::end_of;
 use super::{BoxError, Config, Health, Observed, OwnDirectory, StartError, StopError, open_log};
 use crate::any_runtime::AnyRuntime;
-use crate::{Application, CommandError, Handle, Host, ThreadTimer, drive};
+use crate::{Application, CommandError, Driver, Handle, ThreadTimer, drive};
 
 /// A handle to a core `P` without peers and its application `A`, running with a log on disk. Cheap
 /// to clone.
@@ -136,7 +136,8 @@ where
         let (log, upkeep) = directory.open(&config, &runtime, || open_log(&config, &runtime))?;
         let (core, application) =
             log.replay(&config, |records| build(Start { records, runtime: &runtime, health }))?;
-        let (host, commands) = Host::new(core, health.observe(application), POSTED_COMMANDS_MAX);
+        let (driver, commands) =
+            Driver::new(core, health.observe(application), POSTED_COMMANDS_MAX);
         #[cfg(feature = "tracing")]
         tracing::info!(path = %config.path().display(), "node has started");
 
@@ -161,7 +162,7 @@ where
 
             // If the caller has dropped its future, this drops `alive`, which stops the core.
             _ = announcer.send(Self { commands, node: Arc::new(node), owner: None });
-            let driver = drive(host, NoPeers(closing), &log.storage, runtime);
+            let driver = drive(driver, NoPeers(closing), &log.storage, runtime);
             Ok::<_, StartError>(block_on_with_tasks(driver, tasks))
         })?;
         let mut outcome = outcome.and_then(|()| block_on(log.close()));

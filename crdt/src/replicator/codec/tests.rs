@@ -5,10 +5,11 @@ use std::fmt::Debug;
 use quorate_core::Instant;
 
 use super::*;
+use crate::delta::Digest;
 use crate::dots::{Context, Dot};
 use crate::replicator::Replicator;
 use crate::replicator::record::{Record, Stored};
-use crate::{Config, Crdt as _, Digest, OrSet};
+use crate::{Config, Crdt as _, OrSet};
 
 #[test]
 fn messages_keep_their_bytes() {

@@ -19,7 +19,8 @@ fn scene(elects: bool) -> Picture {
             config.election_timeout = DAY..2 * DAY;
         }
     });
-    cluster.message_text = |it| matches!(it.body, Body::Beat { .. }).then(|| "heartbeat".into());
+    cluster.message_text =
+        |it| matches!(it.body, Body::Heartbeat { .. }).then(|| "heartbeat".into());
     cluster.run(150);
     cluster.nodes.remove(&NodeId(1));
     cluster.sequence.fault("n1 crashes");

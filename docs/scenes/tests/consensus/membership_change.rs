@@ -28,7 +28,8 @@ fn scene(uses_log: bool) -> Picture {
     let mut sides = 0;
     for (side, command) in [(1..=2, "x=1"), (3..=5, "x=2")] {
         let Some(leader) = side.into_iter().find(|node| leads(&cluster, *node)) else { continue };
-        let index = cluster.with(leader, |raft, now| raft.propose(now, command.into())).unwrap();
+        let index =
+            cluster.with(leader, |raft, now| raft.propose(now, command.into())).unwrap().index;
         assert!(commits(&mut cluster, leader, index));
         cluster.sequence.note(&format!("n{leader}"), format!("entry {index} is {command}"));
         sides += 1;

@@ -1,7 +1,8 @@
 //! A fourth node joins. The circles show 120 keys in the order of their hashes.
 
 use quorate_book::{Color, Picture, assert_stated, contrast};
-use quorate_partitioning::{KeyHash as _, Node, NodeId, Placement as _, Ring, Xxh3};
+use quorate_partitioning::hash::KeyHash as _;
+use quorate_partitioning::{Node, NodeId, Placement as _, Ring, Xxh3};
 
 use super::{modulo, user_keys};
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorate_book::{Bars, Color, Picture, assert_stated, contrast};
-use quorate_partitioning::{KeyRange, NodeId, RangeId, RangeMap};
+use quorate_partitioning::range_map::KeyRange;
+use quorate_partitioning::{NodeId, RangeId, RangeMap};
 
 use super::modulo;
 

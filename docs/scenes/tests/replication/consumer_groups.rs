@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_book::{Bars, Color, Picture, assert_stated, contrast};
-use quorate_partitioning::{
-    Claim, GroupAssignment, NodeId, Subscriber, Topic, TopicId, TopicPartition, assign,
-};
+use quorate_partitioning::group::GroupAssignment;
+use quorate_partitioning::{Claim, NodeId, Subscriber, Topic, TopicId, TopicPartition, assign};
 
 #[test]
 fn the_survivors_read_the_partitions_of_a_crashed_consumer() {

@@ -2,7 +2,8 @@
 
 use quorate_book::{Chart, Color, Picture, assert_stated, contrast};
 use quorate_core::SplitMix64;
-use quorate_resilience::{Bulkhead, Slot};
+use quorate_resilience::Bulkhead;
+use quorate_resilience::bulkhead::Slot;
 
 use super::seconds;
 

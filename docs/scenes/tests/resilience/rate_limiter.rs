@@ -1,7 +1,8 @@
 //! Two clients share a server. A batch job sends 100 requests per second for eight seconds.
 
 use quorate_book::{Chart, Color, Picture, assert_stated, contrast};
-use quorate_resilience::{Keyed, Quota};
+use quorate_resilience::Quota;
+use quorate_resilience::rate::Keyed;
 
 use super::{MILLI, at, color_of, steps};
 

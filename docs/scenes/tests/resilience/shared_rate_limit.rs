@@ -32,7 +32,7 @@ fn scene(is_shared: bool) -> Picture {
 
 fn run(is_shared: bool, batch: u32) -> Run {
     let time = VirtualTime::new();
-    let mut config = Config::new(Quota::new(RATE, 1000 * MILLI, BURST).unwrap());
+    let mut config = Config::new("api", Quota::new(RATE, 1000 * MILLI, BURST).unwrap());
     config.batch = batch;
     let shared = MemoryStore::with_timer(time.timer());
     let instances = [(); 5].map(|()| {

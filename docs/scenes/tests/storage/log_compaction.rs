@@ -2,7 +2,8 @@
 
 use quorate_book::{Bars, Color, Picture, assert_stated, contrast};
 use quorate_sim::Disk;
-use quorate_wal::{Compacted, Compaction, Keyed, Retention, Wal};
+use quorate_wal::maintenance::Compacted;
+use quorate_wal::{Compaction, Keyed, Retention, Wal};
 
 use super::open;
 

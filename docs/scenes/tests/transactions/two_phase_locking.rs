@@ -73,5 +73,5 @@ impl Bank {
     }
 }
 
-const AUDIT: TransactionId = TransactionId { coordinator: NodeId(1), start: 1, number: 1 };
+const AUDIT: TransactionId = TransactionId { coordinator: NodeId(1), generation: 1, number: 1 };
 const TRANSFER: TransactionId = TransactionId { number: 2, ..AUDIT };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use quorate::{Config, Host, NodeId, StateMachine, Status, StopError};
-use quorate_partitioning::CassandraMurmur3;
+use quorate_partitioning::hash::CassandraMurmur3;
 use quorate_replication::quorate_wal::data_dir::DataDir;
 use quorate_systems::{Failure, check_recovery, say, with_causes};
 use serde::{Deserialize, Serialize};

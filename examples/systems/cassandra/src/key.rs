@@ -16,7 +16,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::{DecodeError, NodeId, Wire as _};
-use quorate_partitioning::CassandraMurmur3;
+use quorate_partitioning::hash::CassandraMurmur3;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 

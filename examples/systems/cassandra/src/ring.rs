@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::NodeId;
-use quorate_partitioning::{CassandraMurmur3, Node};
+use quorate_partitioning::Node;
+use quorate_partitioning::hash::CassandraMurmur3;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Result, invalid};

@@ -1,7 +1,7 @@
 //! Identifiers of 16 bytes, as in RFC 9562.
 
 use bytes::Bytes;
-use quorate_partitioning::CassandraMurmur3;
+use quorate_partitioning::hash::CassandraMurmur3;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]

@@ -12,8 +12,8 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 
 use quorate::NodeId;
-use quorate_wal::DirectoryLock;
 use quorate_wal::data_dir::{Contents, DataDir};
+use quorate_wal::disk::DirectoryLock;
 
 use crate::site::HOST;
 use crate::{Failure, parse_id};

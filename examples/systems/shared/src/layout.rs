@@ -40,7 +40,7 @@ pub enum Spread {
 pub struct Layout {
     /// The nodes, in the order of their ids.
     pub sites: Vec<Site>,
-    lock: Option<quorate_wal::DirectoryLock>,
+    lock: Option<quorate_wal::disk::DirectoryLock>,
     temporary: Option<TempDir>,
     reserved: Option<Ports>,
 }

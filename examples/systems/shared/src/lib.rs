@@ -29,7 +29,7 @@ pub use layout::{Layout, Spread, System, resolve};
 pub use listener::{accept, accept_probes, bind};
 pub use program::{Failure, Interrupt, report, run, run_on, say, with_causes};
 pub use quorate_harness::Ports;
-pub use quorate_wal::DirectoryLock;
+pub use quorate_wal::disk::DirectoryLock;
 pub use readiness::report_readiness;
 pub use recovery::check_recovery;
 pub use site::{Site, cannot_restore, check_backup, start_host};

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::Quota;
+use crate::rate::Remaining;
 
 /// The state of one key in a [`Store`](super::Store). The default is a full bucket.
 ///
@@ -42,7 +43,8 @@ pub struct Bucket {
 pub struct Request {
     /// The key of the bucket, of any bytes. All requests with one key have the same quota.
     pub key: Vec<u8>,
-    /// The most cells to take. 0 only tests the store.
+    /// The most cells to take. 0 only tests the store. A call that costs several cells of its quota
+    /// is one cell here, with a longer interval, so that it gets all of them or none.
     pub cells: u32,
     /// The ticks that one cell adds to the debt.
     pub interval: u64,
@@ -96,6 +98,15 @@ impl Request {
         // In a common bucket, the debt of a daily quota would block a quota per second for a day.
         let prefix = format!("{interval}:{}:", quota.burst);
         Self { key: [prefix.as_bytes(), key.as_ref()].concat(), cells, interval, tolerance }
+    }
+
+    /// Returns what is left of the bucket after `grant`, if each cell of this request has `cost`
+    /// cells of the quota.
+    pub(super) fn remaining(&self, grant: Grant, cost: u32) -> Remaining {
+        let debt = grant.debt.min(self.tolerance);
+        let cells = (self.tolerance - debt) / (self.interval / u64::from(cost));
+        let full_in = Duration::from_nanos(debt * TICK_NANOS);
+        Remaining { cells: u32::try_from(cells).unwrap_or(u32::MAX), full_in }
     }
 
     /// Returns the time from `grant` until the bucket has `cells`, which are at most its burst.

@@ -11,12 +11,13 @@ use crate::{ConfigError, Quota};
 pub struct Config {
     /// The quota of each key, for all instances together.
     pub quota: Quota,
-    /// Limiters share their buckets if they have the same store, name and quota. At most 256 bytes.
-    /// Default: empty.
+    /// The name of the limit, such as `shop-logins`. Limiters share their buckets if they have the
+    /// same store, name and quota. 1 to 256 bytes.
     pub name: String,
     /// The most cells that one caller takes from the store. Later calls use the spare ones. Large
     /// batches save requests, and loosen the [bound](super#the-bound). Stay below the burst divided
-    /// by the number of instances. Default: 1, which is exact.
+    /// by the number of instances. Calls with another cost or quota take no spare cells. Default:
+    /// 1, which is exact.
     pub batch: u32,
     /// How long spare cells stay usable. A short time wastes more of them, and a long one lets old
     /// cells add to a new burst. Default: 1 s.
@@ -52,12 +53,12 @@ pub enum Outage {
 }
 
 impl Config {
-    /// Returns the defaults for `quota`.
+    /// Returns the defaults for the limit `name`.
     #[must_use]
-    pub const fn new(quota: Quota) -> Self {
+    pub fn new(name: impl Into<String>, quota: Quota) -> Self {
         Self {
             quota,
-            name: String::new(),
+            name: name.into(),
             batch: 1,
             batch_lifetime: Duration::from_secs(1),
             outage: Outage::Refuse,
@@ -68,7 +69,7 @@ impl Config {
     }
 
     pub(super) fn check(&self) -> Result<(), ConfigError> {
-        within("the length of name", self.name.len() as u64, 0_u32, MAX_KEY_BYTES as u64)?;
+        within("the length of name", self.name.len() as u64, 1_u32, MAX_KEY_BYTES as u64)?;
         within("batch", self.batch, 1_u32, self.quota.burst())?;
         lasts("batch_lifetime", self.batch_lifetime)?;
         lasts("timeout", self.timeout)?;
@@ -80,11 +81,11 @@ impl Config {
 #[cfg(feature = "serde")]
 quorate_core::serde_settings! {
     Config,
-    defaults: Self::new(quota),
+    defaults: Self::new(name, quota),
     check: Self::check,
-    required { quota: Quota }
+    required { name: String, quota: Quota }
     readable { batch_lifetime: Duration, timeout: Duration, probe_interval: Duration }
-    plain { name: String, batch: u32, outage: Outage, max_keys: u32 }
+    plain { batch: u32, outage: Outage, max_keys: u32 }
 }
 
 /// Enough for a mail address or a host name. Clients may choose keys, and each is kept in memory.

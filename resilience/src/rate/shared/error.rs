@@ -25,6 +25,14 @@ pub enum CheckError {
         /// The greatest length: 256.
         max: usize,
     },
+    /// The call costs more than the quota ever has at once, and the store was not asked.
+    #[error("the call costs {cells} cells, but the quota has at most {max}: split the call")]
+    TooCostly {
+        /// The cost of the call.
+        cells: u32,
+        /// The burst of the quota.
+        max: u32,
+    },
     /// The store is down under [`Outage::Refuse`](super::Outage::Refuse), or it is misconfigured
     /// and has never answered. Later checks try it again.
     #[error(transparent)]
@@ -65,7 +73,12 @@ impl Certainty for CheckError {
     }
 
     fn is_permanent(&self) -> bool {
-        matches!(self, Self::TooLarge { .. } | Self::Store(StoreError::Misconfigured { .. }))
+        matches!(
+            self,
+            Self::TooLarge { .. }
+                | Self::TooCostly { .. }
+                | Self::Store(StoreError::Misconfigured { .. })
+        )
     }
 
     fn requested_delay(&self) -> Option<Duration> {
@@ -77,7 +90,7 @@ impl Certainty for CheckError {
 impl From<CheckError> for Rejected {
     fn from(error: CheckError) -> Self {
         let reason = match error {
-            CheckError::Limited { .. } => Reason::RateLimited,
+            CheckError::Limited { .. } | CheckError::TooCostly { .. } => Reason::RateLimited,
             CheckError::TooLarge { .. } => Reason::KeyTooLarge,
             CheckError::Store(_) => Reason::StoreFailed,
         };

@@ -2,22 +2,24 @@
 //!
 //! Locks are taken in the order table, stock, health.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use quorate_core::{Instant, Timer};
 
 use super::config::MAX_KEY_BYTES;
 use super::health::{Access, Health};
-use super::stock::{Stock, Verdict};
+use super::stock::{Terms, Verdict};
 use super::store::AnyStore;
+use super::table::{Entry, Table};
 use super::{CheckError, Config, Grant, Outage, Request, Status, Store, StoreError};
 #[cfg(feature = "tracing")]
 use crate::observe::TARGET;
+use crate::rate::Remaining;
 use crate::sync::Mutex;
 use crate::{ConfigError, Flight, KeyedRateLimiter, Quota, SystemTimer};
 
@@ -33,11 +35,12 @@ use crate::{ConfigError, Flight, KeyedRateLimiter, Quota, SystemTimer};
 ///
 /// # futures::executor::block_on(async {
 /// let store = MemoryStore::new();
-/// let first = SharedLimiter::new(store.clone(), Quota::per_minute(1));
-/// let second = SharedLimiter::new(store, Quota::per_minute(1));
+/// let first = SharedLimiter::new("logins", store.clone(), Quota::per_minute(1))?;
+/// let second = SharedLimiter::new("logins", store, Quota::per_minute(1))?;
 /// assert!(first.check("ada").await.is_ok());
 /// assert!(second.check("ada").await.is_err());
-/// # });
+/// # Ok::<(), quorate_resilience::ConfigError>(())
+/// # }).unwrap();
 /// ```
 #[doc(alias = "distributed rate limit")]
 #[doc(alias = "global rate limit")]
@@ -46,18 +49,21 @@ pub struct SharedLimiter<T = SystemTimer> {
 }
 
 impl SharedLimiter {
-    /// Makes an exact limit, which refuses calls while the store is down.
-    #[must_use]
-    #[expect(clippy::missing_panics_doc, reason = "the defaults are valid")]
-    pub fn new(store: impl Store, quota: Quota) -> Self {
-        Self::with_config(store, Config::new(quota)).expect("the defaults are valid")
+    /// Makes an exact limit, which refuses calls while the store is down. All instances of the
+    /// limit use the same `name`, and no other limit in the store does.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] if the name is empty, or has more than 256 bytes.
+    pub fn new(name: &str, store: impl Store, quota: Quota) -> Result<Self, ConfigError> {
+        Self::with_config(store, Config::new(name, quota))
     }
 
     /// Makes a limit with other settings, such as batches.
     ///
     /// # Errors
     ///
-    /// [`ConfigError`] if a setting is 0, the batch exceeds the burst, or the name is too long.
+    /// [`ConfigError`] if a setting is 0, the batch exceeds the burst, or the name is invalid.
     pub fn with_config(store: impl Store, config: Config) -> Result<Self, ConfigError> {
         Self::with_timer(store, config, SystemTimer)
     }
@@ -99,20 +105,62 @@ impl<T: Timer> SharedLimiter<T> {
     /// [`CheckError::Limited`] with the time to wait, [`CheckError::TooLarge`] for a longer key,
     /// and [`CheckError::Store`] in an outage.
     pub async fn check(&self, key: impl AsRef<[u8]>) -> Result<(), CheckError> {
+        self.check_n(key, 1).await
+    }
+
+    /// Like [`check`](Self::check), for a call that counts `cells` times. It gets all of them, or
+    /// takes none.
+    ///
+    /// # Errors
+    ///
+    /// The errors of `check`, and [`CheckError::TooCostly`] if `cells` exceeds the burst.
+    pub async fn check_n(&self, key: impl AsRef<[u8]>, cells: u32) -> Result<(), CheckError> {
+        self.check_with(key, self.quota(), cells).await?;
+        Ok(())
+    }
+
+    /// Like [`check_n`](Self::check_n), with a `quota` for this key, which may change from call to
+    /// call. A key has a separate bucket for each quota, so a change gives it one further burst.
+    ///
+    /// Returns what was left after the last request of this instance. A call that costs 0 does not
+    /// ask the store, and reports a full bucket.
+    ///
+    /// # Errors
+    ///
+    /// The errors of `check_n`.
+    pub async fn check_with(
+        &self,
+        key: impl AsRef<[u8]>,
+        quota: Quota,
+        cells: u32,
+    ) -> Result<Remaining, CheckError> {
         let key = key.as_ref();
         if key.len() > MAX_KEY_BYTES {
             return Err(CheckError::TooLarge { bytes: key.len(), max: MAX_KEY_BYTES });
         }
+        if cells > quota.burst() {
+            return Err(CheckError::TooCostly { cells, max: quota.burst() });
+        }
+        if cells == 0 {
+            return Ok(untouched(quota));
+        }
 
-        let verdict = match self.instance.begin(key) {
+        let terms = Terms { quota, cost: cells };
+        let verdict = match self.instance.begin(key, terms) {
             Progress::Decided(verdict) => verdict,
             // Boxed, so that the future stays small for the checks that need no request.
             Progress::Waiting(waiter) => Box::pin(self.instance.wait(key, waiter)).await,
         };
         match verdict {
-            Err(CheckError::Store(error)) => self.instance.decide_in_outage(key, error),
+            Err(CheckError::Store(error)) => self.instance.decide_in_outage(key, terms, error),
             verdict => verdict,
         }
+    }
+
+    /// Returns the quota of the calls that name none.
+    #[must_use]
+    pub fn quota(&self) -> Quota {
+        self.instance.config.quota
     }
 
     /// Makes a request that takes no cell, also during an outage. Call it at the start of a program
@@ -164,8 +212,8 @@ enum Progress {
 }
 
 impl<T: Timer> Instance<T> {
-    fn begin(&self, key: &[u8]) -> Progress {
-        let entry = self.table.lock().entry(key, self.config.max_keys);
+    fn begin(&self, key: &[u8], terms: Terms) -> Progress {
+        let entry = self.table.lock().entry(key, terms, self.config.max_keys);
         let now = self.timer.now();
         let mut stock = entry.stock.lock();
         if let Some(verdict) = stock.decide(now) {
@@ -210,7 +258,7 @@ impl<T: Timer> Instance<T> {
         }
 
         let sent_at = self.timer.now();
-        let order = stock.lock().order(sent_at, key, &self.config);
+        let order = stock.lock().order(sent_at, key, leader.entry.terms, &self.config);
         let answer = self.send(&order.request).await;
 
         let now = self.timer.now();
@@ -264,7 +312,7 @@ impl<T: Timer> Instance<T> {
         }
     }
 
-    fn decide_in_outage(&self, key: &[u8], error: StoreError) -> Verdict {
+    fn decide_in_outage(&self, key: &[u8], terms: Terms, error: StoreError) -> Verdict {
         let mut health = self.health.lock();
         health.status.outage_checks += 1;
         // A deployment with a wrong password must not run without its limit, unnoticed.
@@ -275,46 +323,18 @@ impl<T: Timer> Instance<T> {
         }
 
         // `Outage::Allow` has no local limit.
-        let Some(local) = &self.local else { return Ok(()) };
-        local.check_at(self.timer.now(), key, 1).map_err(|rejected| CheckError::Limited {
-            retry_after: rejected.retry_after.unwrap_or_default(),
+        let Some(local) = &self.local else { return Ok(untouched(terms.quota)) };
+        let checked = local.check_at(self.timer.now(), key, local.quota(), terms.cost);
+        checked.map_err(|not_until| match not_until.wait() {
+            Some(retry_after) => CheckError::Limited { retry_after },
+            // The call is too large for the local quota, so it has to wait for the store.
+            None => error.into(),
         })
     }
 }
 
-/// The keys that this instance remembers. Forgetting a key lifts no limit: the store has it.
-#[derive(Default)]
-struct Table {
-    #[expect(clippy::disallowed_types, reason = "it is never iterated")]
-    entries: std::collections::HashMap<Arc<[u8]>, Arc<Entry>>,
-    oldest_first: VecDeque<Arc<[u8]>>,
-    next_id: u64,
-}
-
-/// Waiting callers keep their entry, even if the table has replaced it.
-struct Entry {
-    id: u64,
-    stock: Mutex<Stock>,
-}
-
-impl Table {
-    fn entry(&mut self, key: &[u8], max_keys: u32) -> Arc<Entry> {
-        if let Some(entry) = self.entries.get(key) {
-            return Arc::clone(entry);
-        }
-
-        if self.entries.len() >= max_keys as usize {
-            let oldest = self.oldest_first.pop_front().expect("`max_keys` is not 0");
-            self.entries.remove(&oldest);
-        }
-
-        let key = Arc::from(key);
-        let entry = Arc::new(Entry { id: self.next_id, stock: Mutex::new(Stock::default()) });
-        self.next_id += 1;
-        self.oldest_first.push_back(Arc::clone(&key));
-        self.entries.insert(key, Arc::clone(&entry));
-        entry
-    }
+const fn untouched(quota: Quota) -> Remaining {
+    Remaining { cells: quota.burst(), full_in: Duration::ZERO }
 }
 
 /// A place in the queue of a key, until it is dropped.

@@ -26,11 +26,11 @@ use crate::sync::Mutex;
 /// # Examples
 ///
 /// ```no_run
-/// use quorate_resilience::rate::shared::{RedisStore, StoreError};
+/// use quorate_resilience::rate::shared::RedisStore;
 /// use quorate_resilience::{Quota, SharedLimiter};
 ///
-/// async fn limiter(url: &str) -> Result<SharedLimiter, StoreError> {
-///     let limiter = SharedLimiter::new(RedisStore::from_url(url)?, Quota::per_second(100));
+/// async fn limiter(url: &str) -> Result<SharedLimiter, Box<dyn std::error::Error>> {
+///     let limiter = SharedLimiter::new("api", RedisStore::from_url(url)?, Quota::per_second(9))?;
 ///     limiter.ping().await?;
 ///     Ok(limiter)
 /// }

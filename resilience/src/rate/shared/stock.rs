@@ -6,6 +6,8 @@ use std::mem;
 use quorate_core::Instant;
 
 use super::{CheckError, Config, Grant, Request, StoreError};
+use crate::Quota;
+use crate::rate::Remaining;
 
 /// # Invariants
 ///
@@ -23,12 +25,22 @@ pub(super) struct Stock {
     /// The time that refusals name. It is a round trip after `empty_until`, because the store has
     /// read its clock at an unknown point of that trip.
     retry_at: Instant,
+    /// The cells that the bucket had left after the last request, and when it is full again.
+    left: u32,
+    full_at: Instant,
     next_ticket: u64,
     waiting: BTreeSet<u64>,
     verdicts: BTreeMap<u64, Verdict>,
 }
 
-pub(super) type Verdict = Result<(), CheckError>;
+pub(super) type Verdict = Result<Remaining, CheckError>;
+
+/// The quota of a call, and its cost. The calls of a key share a stock only if these are equal.
+#[derive(Clone, Copy, Eq, Hash, PartialEq)]
+pub(super) struct Terms {
+    pub(super) quota: Quota,
+    pub(super) cost: u32,
+}
 
 /// A request in flight. A stock has at most one.
 pub(super) struct Order {
@@ -37,6 +49,8 @@ pub(super) struct Order {
     /// The request has a cell for each waiting ticket below this one.
     end_ticket: u64,
     spare: u32,
+    batch: u32,
+    cost: u32,
 }
 
 impl Stock {
@@ -49,7 +63,7 @@ impl Stock {
 
         if self.spare > 0 {
             self.spare -= 1;
-            return Some(self.admit());
+            return Some(self.admit(now));
         }
         (now < self.empty_until).then(|| self.refuse(now))
     }
@@ -80,7 +94,7 @@ impl Stock {
         if !pause.is_zero() {
             // Otherwise an overloaded key would cost a request for each cell. Half of the burst
             // leaves time to return before the bucket overflows.
-            let cells = (config.batch - 1).min(config.quota.burst() / 2);
+            let cells = (order.batch - 1).min(config.quota.burst() / 2);
             pause = pause.max(order.request.wait_for(cells, grant).min(config.batch_lifetime));
         }
         // Another thread may have read its clock before `sent_at`, and must not be refused for
@@ -88,10 +102,14 @@ impl Stock {
         self.empty_until = if pause.is_zero() { Instant::default() } else { order.sent_at + pause };
         self.retry_at = now + pause;
 
+        let remaining = order.request.remaining(grant, order.cost);
+        self.left = remaining.cells;
+        self.full_at = now + remaining.full_in;
+
         let latecomers = self.waiting.split_off(&order.end_ticket);
         let mut cells = grant.cells;
         for ticket in mem::replace(&mut self.waiting, latecomers) {
-            let verdict = if cells > 0 { self.admit() } else { self.refuse(now) };
+            let verdict = if cells > 0 { self.admit(now) } else { self.refuse(now) };
             cells = cells.saturating_sub(1);
             self.verdicts.insert(ticket, verdict);
         }
@@ -115,25 +133,37 @@ impl Stock {
     }
 
     /// Returns the request for all waiting callers.
-    pub(super) fn order(&self, now: Instant, key: &[u8], config: &Config) -> Order {
+    pub(super) fn order(&self, now: Instant, key: &[u8], terms: Terms, config: &Config) -> Order {
+        let is_usual = terms == Terms { quota: config.quota, cost: 1 };
+        let batch = if is_usual { config.batch } else { 1 };
+
         // A batch doubles while it is used up, so that rare calls do not waste their quota.
-        let spare = self.streak.min(config.batch - 1);
+        let spare = self.streak.min(batch - 1);
         let waiting = u32::try_from(self.waiting.len()).unwrap_or(u32::MAX);
 
         // The length keeps names and keys apart, whatever bytes they have.
         let prefix = format!("{}:{}:", config.name.len(), config.name);
         let key = [prefix.as_bytes(), key].concat();
-        let request = Request::new(key, config.quota, waiting.saturating_add(spare));
-        Order { request, sent_at: now, end_ticket: self.next_ticket, spare }
+        let mut request = Request::new(key, terms.quota, waiting.saturating_add(spare));
+        request.interval *= u64::from(terms.cost);
+        Order {
+            request,
+            sent_at: now,
+            end_ticket: self.next_ticket,
+            spare,
+            batch,
+            cost: terms.cost,
+        }
     }
 
     pub(super) fn verdict(&self, ticket: u64) -> Option<Verdict> {
         self.verdicts.get(&ticket).cloned()
     }
 
-    const fn admit(&mut self) -> Verdict {
+    const fn admit(&mut self, now: Instant) -> Verdict {
         self.streak = self.streak.saturating_add(1);
-        Ok(())
+        let cells = self.left.saturating_add(self.spare);
+        Ok(Remaining { cells, full_in: self.full_at.saturating_duration_since(now) })
     }
 
     const fn refuse(&self, now: Instant) -> Verdict {

@@ -1,5 +1,7 @@
 //! Issues timestamps that rise across restarts.
 
+use std::time::Duration;
+
 use quorate_clocks::{HybridState, Restart, TickError, Timestamp};
 use quorate_core::{Instant, Wall};
 
@@ -15,7 +17,8 @@ pub(super) struct Oracle {
 
 impl Oracle {
     pub(super) fn new(ceiling: Timestamp, now: Instant) -> Self {
-        let builder = HybridState::builder().ceiling(Restart::Jump);
+        // Timestamps only have to rise, and no other clock checks them.
+        let builder = HybridState::builder().max_lead(Duration::MAX).ceiling(Restart::Jump);
         let clock = builder.recover(ceiling, Timestamp::MIN).state();
         let clock = clock.expect("the default window fits the default limits");
         Self { clock, ceiling, start_millis: ceiling.millis(), started_at: now }

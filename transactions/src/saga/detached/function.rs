@@ -120,9 +120,9 @@ impl Saga {
     /// Returns the longest timeout among the running attempts, and at least the usual one.
     #[must_use]
     pub fn longest_timeout(&self) -> Duration {
-        let timeouts =
-            self.attempts.keys().filter_map(|index| self.instance.policy(*index).timeout);
-        timeouts.fold(self.rules.config.attempt_timeout, Duration::max)
+        let config = &self.rules.config;
+        let timeouts = self.attempts.keys().map(|index| self.instance.timeout(config, *index));
+        timeouts.fold(config.attempt_timeout, Duration::max)
     }
 
     /// Returns the time since a function has asked for the step of `task`.

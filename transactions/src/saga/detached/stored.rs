@@ -28,6 +28,8 @@ use crate::wire::take_version;
 ///               a step without its index, and the steps as above
 /// ```
 ///
+/// If a step has timed out, the attempts end with the number of timeouts of each step.
+///
 /// Only functions have version 2, and the changes that `Record` has in version 3. Their pauses
 /// count from 1970, and those of a graph from the time at which it is restored.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -171,6 +173,11 @@ impl Saga {
             varint::put(self.instance.steps[*index].attempts.into(), &mut out);
             attempts.put(origin, &mut out);
         }
+
+        let timeouts = self.attempts.keys().map(|index| self.instance.steps[*index].timeouts);
+        if timeouts.clone().any(|count| count > 0) {
+            timeouts.for_each(|count| varint::put(count.into(), &mut out));
+        }
         out.freeze()
     }
 
@@ -197,6 +204,11 @@ impl Saga {
             }
             self.instance.steps[*index].attempts = varint::take_as("attempts", &mut input)?;
             *attempts = Attempts::take(origin, &mut input)?;
+        }
+        if !input.is_empty() {
+            for index in self.attempts.keys() {
+                self.instance.steps[*index].timeouts = varint::take_as("timeouts", &mut input)?;
+            }
         }
         if input.is_empty() { Ok(()) } else { Err(RestoreError::Contradictory) }
     }

@@ -56,8 +56,8 @@ pub enum State {
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Cause {
     // The numbers are stored.
-    /// A compensation has used up its attempts, a step after the pivot was refused, or an operator
-    /// has parked a step.
+    /// A compensation has used up its attempts, a step after the pivot was refused, the output of a
+    /// step cannot be stored, or an operator has parked a step.
     Step = 0,
     /// The function is missing, does not match the history, or cannot read a recorded value.
     Changed = 1,
@@ -65,7 +65,7 @@ pub enum Cause {
     Function = 2,
     /// The input of a step or a result exceeds its limit.
     TooLarge = 3,
-    /// The history has reached `max_steps` or `max_history_bytes`.
+    /// The history has reached `max_history_bytes`.
     HistoryFull = 4,
     /// The process has died `max_crashes` times in a row while it ran this saga.
     Crashes = 5,

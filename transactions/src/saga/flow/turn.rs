@@ -37,8 +37,9 @@ pub(crate) struct Turn {
     pub(crate) dropped: Vec<usize>,
     /// The end of its earliest timer.
     pub(crate) wake_at: Option<Instant>,
-    /// The index of a wait that is open, for the status.
-    pub(crate) awaited: Option<usize>,
+    /// The indexes of open waits. The first one is for the status. The others are all waits for a
+    /// name of which the function has already consumed the signal without a key.
+    pub(crate) awaited: Vec<usize>,
     /// Its output or its failure, if it has returned.
     pub(crate) result: Option<Result<Bytes, Bytes>>,
 }
@@ -184,10 +185,7 @@ impl Wire for Turn {
         list::put(&self.operations, out);
         list::put_varints(self.dropped.iter().map(|number| *number as u64), out);
         self.wake_at.encode(out);
-        self.awaited.is_some().encode(out);
-        if let Some(awaited) = self.awaited {
-            varint::put(awaited as u64, out);
-        }
+        list::put_varints(self.awaited.iter().map(|number| *number as u64), out);
         self.result.is_some().encode(out);
         if let Some(result) = &self.result {
             put_result(result, out);
@@ -202,7 +200,7 @@ impl Wire for Turn {
             operations: list::take(UNLIMITED, input, Wire::decode)?,
             dropped: list::take(UNLIMITED, input, |input| varint::take_as("dropped", input))?,
             wake_at: Wire::decode(input)?,
-            awaited: bool::decode(input)?.then(|| varint::take_as("awaited", input)).transpose()?,
+            awaited: list::take(UNLIMITED, input, |input| varint::take_as("awaited", input))?,
             result: bool::decode(input)?.then(|| take_result(input)).transpose()?,
         })
     }

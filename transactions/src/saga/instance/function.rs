@@ -274,11 +274,11 @@ impl Instance {
         !self.is_undoing && !self.function.pivot.is_some_and(is_done)
     }
 
-    /// Returns whether the pivot still runs, or has succeeded with an output that is too long.
+    /// Returns whether the pivot still runs, or has succeeded with an output that is lost.
     fn is_pivot_succeeding(&self) -> bool {
         let Some(pivot) = self.function.pivot.map(|index| &self.steps[index]) else { return false };
-        let is_too_large = pivot.last_error.as_deref() == Some(&Failure::TooLarge);
-        is_too_large || (pivot.is_active && !self.is_corrupt)
+        let has_succeeded = pivot.last_error.as_deref().is_some_and(Failure::has_succeeded);
+        has_succeeded || (pivot.is_active && !self.is_corrupt)
     }
 
     fn suits_parked_steps(&self, resolution: Resolution) -> bool {

@@ -1,6 +1,7 @@
 //! Decides when the function of a saga runs, and whether its turn is recorded.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::Instant;
@@ -31,7 +32,6 @@ impl Instance {
             recorded,
             inputs: function.inputs[first_input..].to_vec(),
             at: is_new_turn.then_some(at),
-            free_operations: config.max_steps.saturating_sub(function.operations.len()),
             free_bytes: config.max_history_bytes.saturating_sub(self.history_bytes),
             max_value_bytes: config.max_output_bytes,
         };
@@ -100,7 +100,7 @@ impl Instance {
 
     /// Names the timer or the signal that the function waits for.
     pub(in crate::saga) fn awaited(&self) -> Option<String> {
-        let index = self.function.turns.last()?.awaited?;
+        let index = *self.function.turns.last()?.awaited.first()?;
         Some(self.function.operations[index].operation.to_string())
     }
 
@@ -109,22 +109,26 @@ impl Instance {
         Some(self.function.operations.get(index)?.at)
     }
 
+    /// Returns the own settings of a step. Its compensation has none, because they may be why the
+    /// step has failed.
     pub(in crate::saga) fn policy(&self, index: usize) -> Policy {
+        if self.is_undoing {
+            return Policy::default();
+        }
         self.function.policies.get(&index).copied().unwrap_or_default()
     }
 
     /// Returns the present attempt of a step or of its compensation.
-    pub(super) fn function_task(&self, id: SagaId, index: usize) -> Task {
+    pub(super) fn function_task(&self, config: &Config, id: SagaId, index: usize) -> Task {
         let planned = &self.function.operations[index];
         let step = &self.steps[index];
         let work = Work::Attempt {
             name: Arc::clone(&planned.operation.name),
             occurrence: planned.occurrence,
-            // A compensation has the default timeout, because the step's own may be why it failed.
-            timeout: self.policy(index).timeout.filter(|_| !self.is_undoing),
         };
         Task {
             attempt: step.attempts,
+            timeout: self.timeout(config, index),
             input: planned.operation.input.clone(),
             outputs: Vec::from_iter(step.output.clone().map(|output| (index, output))),
             ..self.assign(id, index, work)
@@ -141,6 +145,7 @@ impl Instance {
             index,
             is_undo: self.is_undoing,
             attempt: 0,
+            timeout: Duration::MAX,
             input: Bytes::new(),
             outputs: Vec::new(),
             salt: None,

@@ -7,6 +7,8 @@
 //! 2. Replay the log with [`Restore::replay`], and drive the executor.
 //! 3. Implement [`Runner`] for the handle of that driver, and spawn [`Worker::run`].
 
+mod own_storage;
+
 use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::channel::{mpsc, oneshot};
 use futures::future::{BoxFuture, FutureExt as _, join};
+use parking_lot::Mutex;
 use quorate_core::{Instant, RequestError, Timer as _};
 use quorate_transport::CallError;
 use quorate_transport::any_runtime::AnyRuntime;
@@ -35,7 +38,7 @@ pub use super::Dispatcher;
 #[diagnostic::on_unimplemented(
     note = "pass a `&quorate::Host`, and turn on the feature `transactions` of `quorate`"
 )]
-pub trait Host<Marker> {
+pub trait SagaHost<Marker> {
     /// Runs `launch` as the part `name`. The returned handle keeps the part running.
     fn start_sagas(
         &self,
@@ -79,13 +82,17 @@ pub trait Runner: fmt::Debug + Send + Sync {
 /// A command for the thread of an executor.
 pub type Command = Box<dyn FnOnce(&mut Executor, &mut Dispatcher, Instant) + Send>;
 
-/// The settings and the code of the sagas that a [`Host`] is asked to run.
+/// The settings and the code of the sagas that a [`SagaHost`] is asked to run.
 #[derive(Debug)]
 pub struct Launch {
     /// The retries, the limits and the definitions.
     pub config: Config,
     steps: Steps,
+    pub(crate) problems: Problems,
 }
+
+/// The sagas that need attention. The worker of functions refreshes the lines each second.
+pub(crate) type Problems = Arc<Mutex<Vec<String>>>;
 
 /// Builds an executor from its log.
 #[derive(Debug)]
@@ -99,7 +106,7 @@ pub struct Restore {
 pub struct Worker {
     steps: Steps,
     queue: mpsc::UnboundedReceiver<Task>,
-    attempt_timeout: Duration,
+    problems: Problems,
 }
 
 /// The user's code.
@@ -131,13 +138,14 @@ impl Sagas {
     ///
     /// See [`StartError`].
     pub async fn on<F: Future<Output = Result<Bytes, StepError>> + Send + 'static, Marker>(
-        host: &impl Host<Marker>,
+        host: &impl SagaHost<Marker>,
         name: &str,
         config: Config,
         act: impl Fn(Task) -> F + Send + Sync + 'static,
     ) -> Result<Self, StartError> {
         let steps = Steps::Graphs(Box::new(move |task| act(task).boxed()));
-        Ok(Self::run_by(host.start_sagas(name, Launch { config, steps }).await?))
+        let launch = Launch { config, steps, problems: Problems::default() };
+        Ok(Self::run_by(host.start_sagas(name, launch).await?))
     }
 
     pub(crate) const fn run_by(runner: Arc<dyn Runner>) -> Self {
@@ -148,7 +156,7 @@ impl Sagas {
 impl Launch {
     pub(crate) fn of_functions(mut config: Config, registry: Arc<Registry>) -> Self {
         config.definitions = registry.definitions();
-        Self { config, steps: Steps::Functions(registry) }
+        Self { config, steps: Steps::Functions(registry), problems: Problems::default() }
     }
 
     /// Returns the name of the protocol, which the directory stores.
@@ -166,7 +174,7 @@ impl Launch {
     ///
     /// [`StartError::Invalid`] if a limit allows a record that the log cannot store.
     pub fn prepare(self) -> Result<(Restore, Worker), StartError> {
-        let Self { config, steps } = self;
+        let Self { config, steps, problems } = self;
         // One record may hold the whole history of a workflow.
         let limits = [
             ("max_output_bytes", config.max_output_bytes),
@@ -178,7 +186,7 @@ impl Launch {
         }
 
         let (dispatcher, queue) = Dispatcher::new(&config);
-        let worker = Worker { steps, queue, attempt_timeout: config.attempt_timeout };
+        let worker = Worker { steps, queue, problems };
         Ok((Restore { config, dispatcher }, worker))
     }
 }
@@ -218,19 +226,17 @@ impl Worker {
     /// Runs the tasks of the executor, and reports their results, until it stops. Functions and
     /// their steps are spawned on `user_runtime`. `runner` must not keep the executor running.
     pub async fn run(self, runner: Arc<dyn Runner>, user_runtime: AnyRuntime) {
-        let Self { steps, queue, attempt_timeout } = self;
+        let Self { steps, queue, problems } = self;
         let link = Link::Runner(Arc::clone(&runner));
         let own = runner.runtime();
         match steps {
             Steps::Graphs(act) => {
-                run_tasks(queue, &link, own, |task| attempt(task, own, attempt_timeout, &act))
-                    .await;
+                run_tasks(queue, &link, own, |task| attempt(task, own, &act)).await;
             }
             Steps::Functions(registry) => {
-                let spawner =
-                    Spawner { registry, own: own.clone(), of_user: user_runtime, attempt_timeout };
+                let spawner = Spawner { registry, own: own.clone(), of_user: user_runtime };
                 let tasks = run_tasks(queue, &link, own, |task| spawner.perform(task));
-                join(tasks, follow_wall_clock(&*runner)).await;
+                join(tasks, tick(&*runner, &problems)).await;
             }
         }
     }
@@ -277,12 +283,18 @@ pub(super) fn queue_error(error: RequestError) -> QueueError {
     }
 }
 
-async fn follow_wall_clock(runner: &dyn Runner) {
+/// Each second, passes the wall time to the executor, and asks it for its problems.
+async fn tick(runner: &dyn Runner, problems: &Problems) {
     loop {
         runner.runtime().sleep(Duration::from_secs(1)).await;
         let clock = read_clock(runner.runtime());
+        let problems = Arc::clone(problems);
+
         // If the queue is full, the next second has another try.
-        let posted = runner.post(Box::new(move |executor, _, _| executor.set_clock(clock)));
+        let posted = runner.post(Box::new(move |executor, _, now| {
+            executor.set_clock(clock);
+            *problems.lock() = executor.problems(now);
+        }));
         if posted == Err(RequestError::Stopped) {
             return;
         }

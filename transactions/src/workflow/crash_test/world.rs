@@ -189,7 +189,7 @@ impl World {
 
         let registry = Arc::clone(&self.registry);
         let runtime = self.runtime.clone();
-        let timeout = task.timeout().unwrap_or_else(|| Config::new([]).attempt_timeout);
+        let timeout = task.timeout();
         self.attempts.push(Box::pin(async move {
             let reply = runtime.within(timeout, registry.perform(task.clone())).await;
             (task, reply.unwrap_or(Reply::Attempt(Err(Failure::TimedOut))))

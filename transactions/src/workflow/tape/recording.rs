@@ -26,7 +26,6 @@ pub(in crate::workflow) enum Mode {
 
 /// The limits that are left for a new turn.
 pub(in crate::workflow) struct Room {
-    pub(in crate::workflow) operations: usize,
     pub(in crate::workflow) bytes: usize,
     pub(in crate::workflow) value_bytes: usize,
 }
@@ -87,7 +86,6 @@ impl Tape {
         let signal = self.waits.values().find_map(BTreeSet::first);
         let earliest_timer = self.timers.earliest().and_then(|at| self.timers.due(at).next());
         let awaited = signal.or(earliest_timer);
-        let has_running_step = self.open_steps.iter().any(|it| self.slots[*it].waker.is_some());
 
         if self.pivot.is_some_and(|pivot| dropped.contains(&pivot)) {
             return Err(misuse("the function drops its pivot: await the result"));
@@ -96,7 +94,7 @@ impl Tape {
             let failure = Failed::decode(failure);
             return Err(misuse(&format!("the function must not fail after its pivot: {failure}")));
         }
-        if result.is_none() && awaited.is_none() && !has_running_step {
+        if result.is_none() && awaited.is_none() && !self.has_running_step() {
             return Err(misuse(FOREIGN_FUTURE));
         }
 
@@ -108,7 +106,7 @@ impl Tape {
             operations: new_slots.iter().map(|slot| slot.operation.clone()).collect(),
             dropped,
             wake_at: self.timers.earliest(),
-            awaited: awaited.copied(),
+            awaited: awaited.into_iter().chain(self.repeated_waits()).copied().collect(),
             result,
         })
     }
@@ -204,6 +202,12 @@ impl Tape {
         mismatch(&format!("the function asks for {asked} where the history has {recorded}"))
     }
 
+    /// Returns the open waits that a signal without a key can no longer end.
+    fn repeated_waits(&self) -> impl Iterator<Item = &usize> {
+        let waits = self.waits.iter().filter(|(name, _)| self.taken_without_key.contains(&***name));
+        waits.filter_map(|(_, indexes)| indexes.first())
+    }
+
     fn unmatched(&self) -> impl Iterator<Item = &Operation> {
         let indexes = match &self.mode {
             Mode::Replaying { unmatched } => Some(unmatched),
@@ -259,14 +263,13 @@ impl Room {
             return Err(too_large(&what, &operation.input, self.value_bytes));
         }
 
-        let full = |limit: &str| {
-            let reason =
-                format!("the history has no room for {operation}: raise `{limit}`, or undo");
-            Halt::new(Cause::HistoryFull, reason)
-        };
-        self.operations = self.operations.checked_sub(1).ok_or_else(|| full("max_steps"))?;
-        self.bytes =
-            self.bytes.checked_sub(operation.bytes()).ok_or_else(|| full("max_history_bytes"))?;
+        self.bytes = self.bytes.checked_sub(operation.bytes()).ok_or_else(|| {
+            let remedy = "raise `max_history_bytes`, or undo";
+            Halt::new(
+                Cause::HistoryFull,
+                format!("the history has no room for {operation}: {remedy}"),
+            )
+        })?;
         Ok(())
     }
 }

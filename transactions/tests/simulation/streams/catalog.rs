@@ -45,7 +45,7 @@ impl Catalog {
             }
             Message::Poll { open } => self.read_stale(io, from, &open),
             Message::Confirm(serials) => {
-                self.state.coordinator.confirm(from.0, &serials);
+                self.state.coordinator.confirm(millis(now), from.0, &serials);
                 self.store(io);
             }
             other => unreachable!("the coordinator has received {other}"),

@@ -25,9 +25,8 @@ use std::process::ExitCode;
 
 use quorate_wal::data_dir::DataDir;
 use quorate_wal::inspect::{Inspection, Verdict};
-use quorate_wal::{
-    Config, Copied, CopyError, Directory, Index, Instant, OpenError, Wal, copy, salvage,
-};
+use quorate_wal::maintenance::{Copied, CopyError};
+use quorate_wal::{Config, Directory, Index, Instant, OpenError, Wal, copy, salvage};
 
 use crate::shell::Shell;
 
@@ -133,7 +132,7 @@ fn lost_end(verdict: &Verdict, synced_end: Index) -> Option<Range<Index>> {
 /// Runs the shell until its input ends, or its output is closed. An open log is dropped then.
 #[expect(clippy::disallowed_methods, reason = "the log gets its time from the program")]
 fn run_shell(input: impl BufRead) -> Done {
-    let mut shell = Shell::new(|path| Directory::new(path));
+    let mut shell = Shell::new(|path| Directory::for_log(path).map_err(io::Error::other));
     let start = std::time::Instant::now();
     print(FINE, |out| {
         for line in input.lines() {

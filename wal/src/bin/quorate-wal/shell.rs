@@ -122,7 +122,10 @@ impl<D: Disk> Shell<D> {
                 closed.map(|()| "ok".to_owned()).map_err(Refusal::from)
             }
             ["help"] => Ok(format!("{HELP}ok")),
-            ["drop"] => self.wal.take().map(|_| "ok".to_owned()).ok_or_else(nothing_open),
+            ["drop"] => {
+                self.wal.take().ok_or_else(nothing_open)?.abandon();
+                Ok("ok".to_owned())
+            }
             _ => Err(Refusal::invalid("unknown command, or wrong arguments: try help")),
         }
     }
@@ -179,7 +182,8 @@ impl<D: Disk> Shell<D> {
 
 #[cfg(feature = "compact")]
 fn compact<D: Disk>(wal: &Wal<D>, [key_bytes, tombstone_ms, wall_ms]: [u64; 3]) -> Answer {
-    use quorate_wal::{Compaction, CompactionError, Keyed};
+    use quorate_wal::maintenance::CompactionError;
+    use quorate_wal::{Compaction, Keyed};
     let key_bytes = usize::try_from(key_bytes).unwrap_or(usize::MAX);
     let policy =
         Compaction { tombstone_age: Duration::from_millis(tombstone_ms), ..Compaction::default() };

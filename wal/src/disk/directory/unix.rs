@@ -32,6 +32,20 @@ pub(super) fn free_bytes(folder: &File) -> Option<u64> {
     (stats.f_blocks > 0).then(|| stats.f_bavail.saturating_mul(stats.f_frsize))
 }
 
+/// Asks only for the links. A query of its times would make Linux update them at the next write.
+#[cfg(target_os = "linux")]
+pub(super) fn has_no_links(file: &File) -> bool {
+    use rustix::fs::{AtFlags, StatxFlags, statx};
+
+    let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
+    statx(file, c"", flags, StatxFlags::NLINK).is_ok_and(|status| status.stx_nlink == 0)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn has_no_links(file: &File) -> bool {
+    rustix::fs::fstat(file).is_ok_and(|status| status.st_nlink == 0)
+}
+
 pub(super) fn read_at(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
     file.read_at(out, offset)
 }

@@ -19,6 +19,10 @@ pub(super) fn free_bytes(_: &File) -> Option<u64> {
     None
 }
 
+pub(super) fn has_no_links(_: &File) -> bool {
+    false
+}
+
 pub(super) fn read_at(_: &File, _: u64, _: &mut [u8]) -> io::Result<usize> {
     Err(no_files())
 }

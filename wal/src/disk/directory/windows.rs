@@ -33,6 +33,11 @@ pub(super) const fn free_bytes(_: &File) -> Option<u64> {
     None
 }
 
+/// The standard library does not report links on Windows.
+pub(super) const fn has_no_links(_: &File) -> bool {
+    false
+}
+
 pub(super) fn read_at(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
     file.seek_read(out, offset)
 }

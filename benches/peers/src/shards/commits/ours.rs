@@ -7,7 +7,7 @@ use quorate_consensus::raft::{Config, Delivery, Raft, Role};
 use quorate_consensus::{LogId, Membership, NodeId, Payload, Proposals};
 use quorate_core::{Instant, Timer as _};
 use quorate_raft_store::GroupStore;
-use quorate_transport::{Application, Handle, Host, Network, TokioTimer, drive};
+use quorate_transport::{Application, Driver, Handle, Network, TokioTimer, drive};
 use tokio::sync::oneshot::{Sender, channel};
 
 use super::{Cluster, NODES, Size, leader_of};
@@ -42,8 +42,8 @@ impl Cluster for Nodes {
             let groups = found(node, size.groups, timer.now())?;
             let replica = |_| Replica { callers: Proposals::new(WAITING_MAX), applied: 0 };
             let replicas = Replicas((0..size.groups).map(replica).collect());
-            let (host, handle) = Host::new(groups, replicas, WAITING_MAX);
-            drivers.push(drive(host, network.join(NodeId(node.into())), store, timer));
+            let (driver, handle) = Driver::new(groups, replicas, WAITING_MAX);
+            drivers.push(drive(driver, network.join(NodeId(node.into())), store, timer));
             handles.push(handle);
         }
         // All nodes have joined the network, so no request for a vote is lost.
@@ -72,8 +72,7 @@ impl Cluster for Nodes {
         let propose = move |groups: &mut Groups, replicas: &mut Replicas, now| {
             let raft = groups.get_mut(now, leader).expect("each node has all groups");
             // After an error, the caller sees that `done` was dropped.
-            if let Ok(index) = raft.propose(now, payload.into()) {
-                let id = LogId { term: raft.status().term, index };
+            if let Ok(id) = raft.propose(now, payload.into()) {
                 _ = replicas.0[group as usize].callers.insert(id, done);
             }
         };

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures::future::{FutureExt as _, select};
 use quorate_core::{Disk as _, File as _, NodeId};
-use quorate_wal::DirectoryFile;
 use quorate_wal::data_dir::{DataDir, Place};
+use quorate_wal::disk::DirectoryFile;
 
 use super::{ALL_PARTS, LOGS, RECOVER, RECOVERING, REGROW, STATE, SURVIVOR, clear};
 use crate::host::catalog::{members_text, parse_members};

@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Shared};
 use quorate_core::{Certainty, Instant, NodeId, SplitMix64};
-use quorate_transport::{Handle, Host};
+use quorate_transport::{Driver, Handle};
 
 use super::remote::Remote;
 use crate::engine::admin::meter::{Kind, Outcome, Stopwatch, Timed};
@@ -82,15 +82,15 @@ impl AnyNode {
         let random = Mutex::new(SplitMix64::new(relay.seed()));
         let uses_tcp = environment.is_some();
         // The number of commands is limited by that of open requests.
-        let (mut host, handle) = match environment {
-            None => Host::new(
+        let (mut driver, handle) = match environment {
+            None => Driver::new(
                 relay,
                 Dispatcher::new(make(), end_sender, Arc::clone(&progress)),
                 usize::MAX,
             ),
             Some(environment) if !config.has_threads() => {
                 let dispatcher = Dispatcher::new(make(), end_sender, Arc::clone(&progress));
-                Host::new(relay, dispatcher.with_environment(environment), usize::MAX)
+                Driver::new(relay, dispatcher.with_environment(environment), usize::MAX)
             }
             Some(environment) => {
                 if let Some(path) = config.place().system_path() {
@@ -103,16 +103,16 @@ impl AnyNode {
                     queues,
                     environment,
                 );
-                let (host, handle) = Host::new(relay, dispatcher, usize::MAX);
+                let (driver, handle) = Driver::new(relay, dispatcher, usize::MAX);
                 threads
                     .start(&handle, machine, make, Arc::clone(&progress))
                     .map_err(StartError::Thread)?;
-                (host, handle)
+                (driver, handle)
             }
         };
 
         // Each snapshot frees much of the log, and a small disk needs that room.
-        host.compact_at_once();
+        driver.compact_at_once();
 
         let node = Arc::new(Self {
             config: config.clone(),
@@ -131,7 +131,11 @@ impl AnyNode {
             remote: Remote::new(config),
         });
         let owner = Owner { node, alive: Arc::new(alive), _host: None };
-        Ok(Parts { owner, runner: Runner { id: config.node, host, end, dropped, progress }, ended })
+        Ok(Parts {
+            owner,
+            runner: Runner { id: config.node, driver, end, dropped, progress },
+            ended,
+        })
     }
 
     pub(crate) async fn status(&self) -> Result<Status, ReadError> {

@@ -23,7 +23,7 @@ use crate::engine::node::{AnyNode, Node, Owner, Parts};
 use crate::engine::protocol::directory_numbers::DirectoryNumbers;
 use crate::engine::protocol::relay::{Contact, Notes, Relay, Setup};
 use crate::engine::server::files::Files;
-use crate::engine::server::{Driver, Server, closing, directory};
+use crate::engine::server::{Driven, Server, closing, directory};
 use crate::engine::state::disk::OwnedStore;
 use crate::engine::state::keeper::InitialState;
 use crate::engine::state::machine::StateMachine;
@@ -145,7 +145,7 @@ async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
         drop(store);
         _ = log.close();
     };
-    server.run(Arc::clone(&owner.node), Driver { runner, storage, ended }, close);
+    server.run(Arc::clone(&owner.node), Driven { runner, storage, ended }, close);
     Ok(owner)
 }
 

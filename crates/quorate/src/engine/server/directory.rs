@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 
 use quorate_consensus::{Index, LogId, Term};
 use quorate_core::{DecodeError, Disk as _, File as _};
+use quorate_wal::Wal;
 use quorate_wal::data_dir::{Contents, DataDir, OnRollback, RunConfig, Upkeep};
-use quorate_wal::{DirectoryLock, Wal};
+use quorate_wal::disk::DirectoryLock;
 
 use crate::engine::config::Config;
 use crate::engine::error::StartError;

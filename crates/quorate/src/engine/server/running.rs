@@ -9,10 +9,8 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::{FutureExt as _, select_biased};
-use quorate_core::{
-    Instant, NodeId, Protocol, Storage, StorageError, Timer, Transport, Wire, WriteId,
-};
-use quorate_transport::{Application, DriveError, Host, drive};
+use quorate_core::{NodeId, Protocol, Storage, StorageError, Timer, Transport, Wire, WriteId};
+use quorate_transport::{Application, DriveError, Driver, drive};
 
 use crate::engine::admin::meter::{Meter, Stopwatch, Timed};
 use crate::engine::error::StopError;
@@ -22,7 +20,7 @@ use crate::engine::node::dispatcher::Progress;
 pub(crate) struct Runner<P, A> {
     #[cfg_attr(not(feature = "tracing"), expect(dead_code, reason = "only events name it"))]
     pub(crate) id: NodeId,
-    pub(crate) host: Host<P, A>,
+    pub(crate) driver: Driver<P, A>,
     /// Ready when the node must end.
     pub(crate) end: oneshot::Receiver<Result<(), StopError>>,
     /// Ready when the last clone of the node was dropped.
@@ -38,7 +36,7 @@ impl<P: Protocol<Message: Wire>, A: Application<P>> Runner<P, A> {
         transport: impl Transport,
         timer: impl Timer,
     ) -> Result<(), StopError> {
-        let Self { host, end, dropped, progress, .. } = self;
+        let Self { driver, end, dropped, progress, .. } = self;
         let _waiting = progress.full_disk.get().map(|disk| disk.allow_waiting());
         let keep_marking = async {
             loop {
@@ -50,7 +48,7 @@ impl<P: Protocol<Message: Wire>, A: Application<P>> Runner<P, A> {
         };
         let result = {
             let metered = Metered { storage: &storage, meter: &progress.meter };
-            let mut driving = pin!(drive(host, transport, metered, Borrowed(&timer)).fuse());
+            let mut driving = pin!(drive(driver, transport, metered, &timer).fuse());
             let mut marking = pin!(keep_marking.fuse());
             // A bare `oneshot::Receiver` reports `is_terminated` once its sender is dropped, and
             // `select_biased!` then skips it. That drop is a signal here, so `fuse` wraps each
@@ -125,19 +123,6 @@ impl<Record, T: Storage<Record>> Storage<Record> for Metered<'_, T> {
 
     fn compact(&self, before: WriteId) -> impl Future<Output = Result<(), StorageError>> + Send {
         self.storage.compact(before)
-    }
-}
-
-/// The timer that the driver shares with the future of the mark.
-struct Borrowed<'a, T>(&'a T);
-
-impl<T: Timer> Timer for Borrowed<'_, T> {
-    fn now(&self) -> Instant {
-        self.0.now()
-    }
-
-    fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send {
-        self.0.sleep_until(at)
     }
 }
 

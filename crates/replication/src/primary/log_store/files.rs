@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use parking_lot::{Mutex, RwLock};
 use quorate_core::{Disk, StorageError};
+use quorate_wal::recovery::Why;
 use quorate_wal::{Batch, Config, Durability, Wal, WriteError};
 
 use super::OpenError;
@@ -45,7 +46,11 @@ impl<D: Disk> Files<D> {
         // The log is in doubt if recovery truncated a corrupt tail that may have been durable.
         let (wal, recovered, is_in_doubt) = Wal::open_doubting(disk, config)?;
         let mut header = Header::load(wal.state(), recovered.range)?;
-        if is_in_doubt && header.outline.is_complete() {
+        let lacks_segment = recovered.damaged.iter().any(|damage| damage.why == Why::Missing);
+        if lacks_segment {
+            // Unlike a corrupt tail, a whole segment is certain to have been durable.
+            header.outline.completeness = Completeness::Incomplete;
+        } else if is_in_doubt && header.outline.is_complete() {
             header.outline.completeness = Completeness::InDoubt;
         }
 
@@ -61,6 +66,10 @@ impl<D: Disk> Files<D> {
             flaws: Mutex::default(),
         };
         files.check_end();
+        if lacks_segment && !files.is_read_only {
+            // The next opening would find only the doubt. On a full disk, the doubt must do.
+            _ = files.rewrite_header();
+        }
         Ok(files)
     }
 

@@ -9,7 +9,8 @@
 use std::{fmt, io};
 
 use quorate_core::{Disk, StorageError};
-use quorate_wal::{Batch, Compacted, Compaction, CompactionError, Directory, Keying};
+use quorate_wal::maintenance::{Compacted, CompactionError, Keying};
+use quorate_wal::{Batch, Compaction, Directory};
 
 use super::LogStore;
 use super::header::Header;

@@ -53,8 +53,9 @@ impl Appends {
                 return Some(Err(Unfinished::TooFewInSync { in_sync, needed }));
             }
 
-            // A committed entry is durable on the whole in-sync set.
-            if copies == Copies::All {
+            // A committed entry is durable on the whole in-sync set, of which any member may lead
+            // next.
+            if matches!(copies, Copies::Quorum | Copies::All) {
                 return (index <= local.commit_index).then_some(Ok(in_sync));
             }
 

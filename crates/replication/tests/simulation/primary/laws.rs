@@ -122,7 +122,7 @@ impl Ledger {
         ensure!(index < node.storage.log.range().end, "{index} is not durable at the primary");
         ensure!(found >= 2 || append.copies == Copies::One, "{index} has only one copy");
         self.acknowledged.push((append.copies, append.entry.position()));
-        if append.copies == Copies::All {
+        if matches!(append.copies, Copies::Quorum | Copies::All) {
             self.note_commit(node, append.entry.position())?;
         }
         self.note_data(&append.entry)
@@ -258,7 +258,10 @@ pub(super) fn converged(world: &World<Replicas>) -> Result<(), String> {
     let ledger = Ledger::of(world);
     let roles = &ledger.newest;
     let status_of = |id| world.node(id).map(|node| node.core.replica.status());
-    let mut with_all = ledger.acknowledged.iter().filter(|(copies, _)| *copies == Copies::All);
+    let mut with_all = ledger
+        .acknowledged
+        .iter()
+        .filter(|(copies, _)| matches!(copies, Copies::Quorum | Copies::All));
     let is_incomplete = |id: &NodeId| status_of(*id).is_some_and(|it| !it.is_complete);
     let has_lost_disk = !ledger.victims.is_disjoint(&roles.in_sync);
     if has_lost_disk && roles.version > 0 && roles.in_sync.iter().all(is_incomplete) {

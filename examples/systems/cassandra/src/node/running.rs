@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
 use quorate::{Config, CustomPart, Host};
-use quorate_partitioning::CassandraMurmur3;
+use quorate_partitioning::hash::CassandraMurmur3;
 use quorate_systems::{Buffers, Failure, Site, accept, start_host, with_causes};
 use quorate_transport::rpc;
 use quorate_transport::tcp::Tcp;

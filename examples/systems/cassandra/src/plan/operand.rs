@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
-use quorate_partitioning::CassandraMurmur3;
+use quorate_partitioning::hash::CassandraMurmur3;
 
 use super::keys::{KEY_BYTES_MAX, key_value};
 use crate::catalog::is_system;

@@ -11,7 +11,7 @@ use quorate_core::{NodeId, Storage as _, Timer as _, Transport};
 use quorate_replication::Copies;
 use quorate_replication::leaderless::{Condition, Config, Layout, Record, Scan, Store};
 use quorate_systems::{Failure, with_causes};
-use quorate_transport::{Host, Tokio, drive};
+use quorate_transport::{Driver, Tokio, drive};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -27,7 +27,7 @@ use crate::uuid::random;
 /// A replica that does not run yet.
 pub(crate) struct Opened {
     pub(crate) replica: Arc<Replica>,
-    host: Host<Store, Replies>,
+    driver: Driver<Store, Replies>,
 }
 
 pub(crate) fn store_config(id: NodeId, founders: BTreeSet<NodeId>, options: &Options) -> Config {
@@ -63,14 +63,14 @@ impl Opened {
         let log = Log::open(data, ROWS, options).map_err(locate)?;
         let store = restore(&log, config, |_| {}).map_err(locate)?;
         let status = store.status();
-        let (host, handle) = Host::new(store, Replies::default(), COMMANDS_MAX);
+        let (driver, handle) = Driver::new(store, Replies::default(), COMMANDS_MAX);
         let replica = Replica::new(log, handle, status, options);
-        Ok(Self { replica: Arc::new(replica), host })
+        Ok(Self { replica: Arc::new(replica), driver })
     }
 
     /// Ends if the disk fails, or if the log is marked as an old copy.
     pub(crate) async fn run(self, channel: impl Transport) -> Result<(), Failure> {
-        let Self { replica, host } = self;
+        let Self { replica, driver } = self;
         let upkeep = async {
             loop {
                 sleep(UPKEEP_INTERVAL).await;
@@ -86,7 +86,7 @@ impl Opened {
             }
         };
         let outcome = tokio::select! {
-            ended = drive(host, channel, &replica.log, Tokio) => ended.map_err(Failure::from),
+            ended = drive(driver, channel, &replica.log, Tokio) => ended.map_err(Failure::from),
             failure = replica.follow_status() => Err(failure),
             failure = upkeep => Err(failure),
         };

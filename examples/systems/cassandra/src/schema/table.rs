@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_core::take_bytes;
-use quorate_partitioning::CassandraMurmur3;
+use quorate_partitioning::hash::CassandraMurmur3;
 use serde::{Deserialize, Serialize};
 
 use super::TableId;

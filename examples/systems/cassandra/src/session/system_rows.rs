@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::NodeId;
-use quorate_partitioning::CassandraMurmur3;
+use quorate_partitioning::hash::CassandraMurmur3;
 
 use crate::catalog::{Catalog, Keyspace};
 use crate::error::{Result, invalid};

@@ -40,6 +40,8 @@ pub(crate) struct Confirmation {
     pub(crate) log: LogId,
     pub(crate) generation: Generation,
     pub(crate) serials: Vec<Serial>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) at: Option<u64>,
 }
 
 impl Transactions {
@@ -141,10 +143,10 @@ impl Transactions {
             }
             TransactionChange::Expire { at } => self.coordinator.expire(at),
             TransactionChange::Confirm(confirmations) => {
-                for Confirmation { log, generation, serials } in confirmations {
+                for Confirmation { log, generation, serials, at } in confirmations {
                     // A deposed leader does not know which transactions its successor has open.
                     if topology.logs.get(&log).is_some_and(|it| it.roles.generation == generation) {
-                        self.coordinator.confirm(log.0, &serials);
+                        self.coordinator.confirm(at.unwrap_or(0), log.0, &serials);
                     }
                 }
             }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_replication::primary::Index;
-use quorate_replication::quorate_wal::{Compaction, CompactionError};
+use quorate_replication::quorate_wal::Compaction;
+use quorate_replication::quorate_wal::maintenance::CompactionError;
 use quorate_systems::{Failure, with_causes};
 use tokio::sync::Semaphore;
 

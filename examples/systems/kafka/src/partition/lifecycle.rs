@@ -10,7 +10,7 @@ use quorate::quorate_core::Storage as _;
 use quorate_replication::primary::{Config, Index, LogStore, Replica, Roles};
 use quorate_replication::quorate_wal::Directory;
 use quorate_systems::{Failure, Guarded, with_causes};
-use quorate_transport::{ChannelId, Host, Timer as _, Tokio, drive};
+use quorate_transport::{ChannelId, Driver, Timer as _, Tokio, drive};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -28,7 +28,7 @@ use crate::errors::Error;
 /// A replica that does not run yet.
 struct Opened {
     partition: Arc<Partition>,
-    host: Host<Replica, Sequencer>,
+    driver: Driver<Replica, Sequencer>,
     transactions: watch::Receiver<View>,
     proposal: watch::Receiver<Option<Roles>>,
     halt: mpsc::Receiver<Halt>,
@@ -94,11 +94,11 @@ async fn run(broker: &Arc<Broker>, mut log: Arc<Log>, past: &mut Past) -> Result
     }
 
     let shared = Arc::clone(broker);
-    let Opened { partition, host, transactions, proposal, mut halt } =
+    let Opened { partition, driver, transactions, proposal, mut halt } =
         broker.offload_files(move || open(&shared, log)).await??;
     let store = partition.reader.store.clone();
     let mut driver =
-        tokio::spawn(drive(host, broker.network.open(ChannelId(id.0)), store.clone(), Tokio));
+        tokio::spawn(drive(driver, broker.network.open(ChannelId(id.0)), store.clone(), Tokio));
     broker.partitions.write().insert(id, Arc::clone(&partition));
     broker.note_problem(id, past.failure.clone());
     partition.reader.set_failure(past.failure.clone());
@@ -219,7 +219,7 @@ fn open(broker: &Broker, log: Arc<Log>) -> Result<Opened, Failure> {
     let proposal = links.proposal.subscribe();
     let follows_recovery = broker.topology().take_overs.contains(&log.id);
     let sequencer = Sequencer::new(broker.id, links, follows_recovery);
-    let (host, handle) = Host::new(replica, sequencer, COMMANDS_MAX);
+    let (driver, handle) = Driver::new(replica, sequencer, COMMANDS_MAX);
     let appending_bytes = Arc::new(Semaphore::new(APPENDING_BYTES_MAX));
     let findings = Mutex::default();
     let partition = Arc::new(Partition {
@@ -232,7 +232,7 @@ fn open(broker: &Broker, log: Arc<Log>) -> Result<Opened, Failure> {
         findings,
         compaction_failure: Mutex::default(),
     });
-    Ok(Opened { partition, host, transactions, proposal, halt })
+    Ok(Opened { partition, driver, transactions, proposal, halt })
 }
 
 fn first_view(reader: &Reader, log: &Log) -> Result<View, Error> {

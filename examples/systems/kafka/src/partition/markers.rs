@@ -120,7 +120,7 @@ async fn confirmations(broker: &Broker) -> Vec<Confirmation> {
         let Some(partition) = broker.partition(log) else { continue };
         settling.push(async move {
             let generation = settle(broker, &partition).await.ok()?;
-            Some(Confirmation { log, generation, serials })
+            Some(Confirmation { log, generation, serials, at: Some(wall_millis().cast_unsigned()) })
         });
     }
     join_all(settling).await.into_iter().flatten().collect()

@@ -15,7 +15,7 @@ pub(super) fn join(settings: &Settings) -> Result<Cluster, Failure> {
     config.probe_interval = PROBE_INTERVAL;
     let socket = UdpSocket::bind(gossip.listen)?;
     let log = |change| tracing::info!(%change, "the members have changed");
-    Ok(Cluster::join(config, socket, &gossip.seeds, log)?)
+    Ok(Cluster::join("shop", config, socket, &gossip.seeds, log)?)
 }
 
 /// An answer may take half of it, which covers a slow link.

@@ -3,7 +3,8 @@
 use std::io::{self, Read};
 
 use quorate_core::{Disk as _, File as _};
-use quorate_wal::{Directory, DirectoryFile};
+use quorate_wal::Directory;
+use quorate_wal::disk::DirectoryFile;
 
 use super::file::{is_partial_name, partial_name};
 use crate::engine::server::directory::RESTORED;

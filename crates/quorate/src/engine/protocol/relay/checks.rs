@@ -92,8 +92,8 @@ impl Relay {
         if self.is_check_due() {
             let mut entry = BytesMut::new();
             Entry::Cluster(self.cluster()).encode(&mut entry);
-            if let Ok(index) = self.raft.propose(self.now, entry.freeze()) {
-                self.checks.proposed = index;
+            if let Ok(id) = self.raft.propose(self.now, entry.freeze()) {
+                self.checks.proposed = id.index;
             }
         }
         self.compare_states();

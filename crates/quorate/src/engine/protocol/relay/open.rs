@@ -435,7 +435,7 @@ impl Relay {
         let are_all_trusted = self.are_all_trusted();
         let mut has_proposed = false;
         while let Some((request, entry)) = self.next_entry(are_all_trusted) {
-            match self.raft.propose(self.now, entry) {
+            match self.raft.propose(self.now, entry).map(|id| id.index) {
                 Ok(index) => {
                     self.open.note_proposed(request, index);
                     self.note_own_proposal(index);

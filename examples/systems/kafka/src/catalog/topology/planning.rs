@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use quorate::NodeId;
-use quorate_partitioning::{Assignment, Goal, Node, ZoneId, ZoneRule, plan};
+use quorate_partitioning::placement::ZoneId;
+use quorate_partitioning::{Assignment, Goal, Node, ZoneRule, plan};
 
 use super::{Log, Targets, Topology};
 use crate::errors::{Error, Refusal};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_replication::primary::Index;
-use quorate_replication::quorate_wal::{Keyed, Keying};
+use quorate_replication::quorate_wal::Keyed;
+use quorate_replication::quorate_wal::maintenance::Keying;
 
 use crate::batch::Batch;
 use crate::partition::aborts::Aborts;

@@ -11,8 +11,8 @@ use super::{Appended, Body, Event, Message, Raft, State};
 use crate::Index;
 
 impl Raft {
-    pub(super) fn handle_beat(&mut self, from: NodeId, body: &Body) {
-        let Body::Beat { round, commit_index, match_index, echo, confirmed } = *body else {
+    pub(super) fn handle_heartbeat(&mut self, from: NodeId, body: &Body) {
+        let Body::Heartbeat { round, commit_index, match_index, echo, confirmed } = *body else {
             return;
         };
         if !self.accept_leader(from) {
@@ -23,10 +23,10 @@ impl Raft {
         // Commit only as far as this log is known to match the leader's.
         let matching = match_index.min(self.log.last_index()).max(self.received);
         self.commit_to(commit_index.min(matching));
-        self.freshness.handle_beat(self.now, round, commit_index, (echo, confirmed));
+        self.freshness.handle_heartbeat(self.now, round, commit_index, (echo, confirmed));
 
         let received = self.received;
-        self.send(from, Body::BeatReply { round, received });
+        self.send(from, Body::HeartbeatReply { round, received });
         if match_index < received && received <= self.log.durable_index() {
             // The leader has missed an acknowledgement, so send it again. Do this only for durable
             // entries: otherwise each heartbeat would queue one more reply while the disk hangs.
@@ -36,7 +36,7 @@ impl Raft {
         self.report_loss(from, match_index);
     }
 
-    pub(super) fn handle_beat_reply(&mut self, from: NodeId, round: u64, received: Index) {
+    pub(super) fn handle_heartbeat_reply(&mut self, from: NodeId, round: u64, received: Index) {
         let last_index = self.log.last_index();
         if self.accept_reply(from, round).is_none() {
             return;
@@ -48,7 +48,7 @@ impl Raft {
 
         let Self { state: State::Lead(lead), config, now, .. } = self else { return };
         let Some(peer) = lead.peers.get_mut(&from) else { return };
-        if peer.handle_beat_reply(config, *now, round, received) {
+        if peer.handle_heartbeat_reply(config, *now, round, received) {
             // A snapshot chunk may have been lost.
             self.ask_for_offset(from, round);
         }
@@ -91,7 +91,7 @@ impl Raft {
             }
             let match_index = peer.match_index;
             let echo = if knows_commit { peer.echoed_round } else { 0 };
-            let body = Body::Beat { round, commit_index, match_index, echo, confirmed };
+            let body = Body::Heartbeat { round, commit_index, match_index, echo, confirmed };
             let message = Message { term: self.hard_state.term, body };
             outputs.send(node, message);
         }

@@ -14,7 +14,7 @@ use crate::queue::{PushError, Queue};
 /// A core, its application, and the commands that wait for both. [`drive`](crate::drive) runs it,
 /// and has an example.
 #[derive(Debug)]
-pub struct Host<P, A> {
+pub struct Driver<P, A> {
     pub(crate) core: P,
     pub(crate) application: A,
     pub(crate) commands: Arc<Queue<Command<P, A>>>,
@@ -32,7 +32,7 @@ pub struct Host<P, A> {
 /// # use quorate_transport::quorate_core::{FetchId, OutputOf, WriteId};
 /// # use quorate_transport::{Instant, Protocol};
 /// use quorate_transport::quorate_core::NoStorage;
-/// use quorate_transport::{CommandError, Host, Network, NodeId, Tokio, drive};
+/// use quorate_transport::{CommandError, Driver, Network, NodeId, Tokio, drive};
 ///
 /// /// A core, whose implementation of `Protocol` is left out here.
 /// struct Counter {
@@ -59,8 +59,8 @@ pub struct Host<P, A> {
 ///
 /// #[tokio::main]
 /// async fn main() -> Result<(), CommandError> {
-///     let (host, handle) = Host::new(Counter { count: 0 }, (), 16);
-///     let driver = tokio::spawn(drive(host, Network::new().join(NodeId(1)), NoStorage, Tokio));
+///     let (driver, handle) = Driver::new(Counter { count: 0 }, (), 16);
+///     let driver = tokio::spawn(drive(driver, Network::new().join(NodeId(1)), NoStorage, Tokio));
 ///
 ///     // Commands run in order, even if their results are dropped.
 ///     drop(handle.with(|counter, _application, _now| counter.count += 1)?);
@@ -80,7 +80,7 @@ pub struct Handle<P, A> {
 }
 
 /// A command to a core and its application.
-pub(crate) type Command<P, A> = Box<dyn FnOnce(&mut Host<P, A>, Instant) + Send>;
+pub(crate) type Command<P, A> = Box<dyn FnOnce(&mut Driver<P, A>, Instant) + Send>;
 
 /// A future with the result of a command.
 #[derive(Debug)]
@@ -126,7 +126,7 @@ impl CommandError {
     }
 }
 
-impl<P: Protocol, A> Host<P, A> {
+impl<P: Protocol, A> Driver<P, A> {
     /// Combines `core` and `application`. At most `max_commands` commands wait for the driver; with
     /// 0, one does.
     #[must_use]
@@ -158,9 +158,9 @@ impl<P, A> Handle<P, A> {
         command: impl FnOnce(&mut P, &mut A, Instant) -> R + Send + 'static,
     ) -> Result<Call<R>, CommandError> {
         let (sender, answer) = oneshot::channel();
-        let command: Command<P, A> = Box::new(move |host, now| {
+        let command: Command<P, A> = Box::new(move |driver, now| {
             // The caller may have dropped the `Call`.
-            _ = sender.send(command(&mut host.core, &mut host.application, now));
+            _ = sender.send(command(&mut driver.core, &mut driver.application, now));
         });
         match self.commands.try_push(command, 0) {
             Ok(()) => Ok(Call { answer }),
@@ -178,7 +178,7 @@ impl<R> Future for Call<R> {
     }
 }
 
-impl<P, A> Drop for Host<P, A> {
+impl<P, A> Drop for Driver<P, A> {
     /// Drops the waiting commands, whose callers get [`CommandError::Closed`].
     fn drop(&mut self) {
         self.commands.close();
