@@ -86,6 +86,7 @@ struct Pending {
     unsynced: VecDeque<Bytes>,
     /// Whether some of them are not in the log, because it dropped them or had no room for more.
     is_dropped: bool,
+    fails_on_deletion: bool,
     /// The room for the next records.
     buffer: BytesMut,
 }
@@ -116,7 +117,9 @@ impl<R: Wire> RecordStore<R> {
     /// [`OpenError`].
     pub fn open(path: impl AsRef<Path>, config: Config) -> Result<(Self, Recovered), OpenError> {
         let (wal, recovered) = Wal::open(path, config)?;
-        Ok((Self::from_wal(wal)?, recovered))
+        let store = Self::from_wal(wal)?;
+        store.fail_on_deletion();
+        Ok((store, recovered))
     }
 }
 
@@ -203,6 +206,13 @@ impl<R: Wire, D: Disk + 'static> RecordStore<R, D> {
             _io_thread: thread,
             _record: PhantomData,
         }
+    }
+
+    /// Makes syncs fail for good once a segment is deleted. Otherwise they report a full disk, so
+    /// that an owner that watches the directory stays live, and can save its state.
+    #[doc(hidden)]
+    pub fn fail_on_deletion(&self) {
+        self.pending.lock().fails_on_deletion = true;
     }
 
     /// Returns the log. Do not append to it, and do not truncate its end.
@@ -398,6 +408,12 @@ impl<R: Wire, D: Disk + 'static> RecordStore<R, D> {
     /// Converts an error of the log, and notes that records may be dropped.
     fn note_error(pending: &mut Pending, wal: &Wal<D>, error: WriteError) -> StorageError {
         if !matches!(error, WriteError::DiskFull | WriteError::NoSegment { .. }) {
+            return StorageError::failed(error);
+        }
+        if let WriteError::NoSegment { source } = &error
+            && source.kind() == io::ErrorKind::NotFound
+            && pending.fails_on_deletion
+        {
             return StorageError::failed(error);
         }
         wal.skip_drops();

@@ -110,6 +110,11 @@ pub(crate) fn marked_end<D: Disk>(disk: &D, log_id: u64) -> Option<Index> {
     (mark.log_id == log_id).then_some(mark.next_index)
 }
 
+/// Like [`marked_end`], for a directory whose log is gone.
+pub(crate) fn any_marked_end<D: Disk>(disk: &D) -> Option<Index> {
+    Some(read(disk).ok()??.next_index)
+}
+
 impl SyncMark {
     /// Compares the `end` of a log with the files among `names`. Changes nothing.
     pub(crate) fn check<D: Disk>(

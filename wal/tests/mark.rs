@@ -365,6 +365,14 @@ fn a_program_without_marks_can_run_in_between() {
 }
 
 #[test]
+fn a_mark_without_its_log_is_a_loss() {
+    let (disk, _) = stopped(Stop::Clean);
+    disk.remove(SEGMENT).expect("it exists");
+    disk.remove("NEWEST-1").expect("it exists");
+    assert!(matches!(open(&disk), Err(OpenError::SyncedRecordsLost { .. })));
+}
+
+#[test]
 fn a_recovery_resets_mark_and_doubt_with_its_first_record() {
     let ignoring = |disk: &Disk| {
         Store::open_ignoring_mark(disk.clone(), config()).expect("the mark is ignored").0

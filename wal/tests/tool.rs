@@ -222,8 +222,8 @@ fn repair_has_the_exit_code_of_verify_and_lists_lost_records() {
                 let end = fs::metadata(segment(path, 1)).expect("the file exists").len();
                 damage(
                     &segment(path, 1),
-                    usize::try_from(end).expect("the number is small") - 1,
-                    b"?",
+                    usize::try_from(end).expect("the number is small") - 4,
+                    b"????",
                 );
             },
             2,

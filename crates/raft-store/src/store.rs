@@ -107,7 +107,9 @@ impl RaftStore {
         path: impl AsRef<Path>,
         config: quorate_wal::Config,
     ) -> Result<(Self, Recovered), OpenError> {
-        Self::open_marked(Directory::for_log(path)?.path(), config)
+        let (store, recovered) = Self::open_marked(Directory::for_log(path)?.path(), config)?;
+        store.records().fail_on_deletion();
+        Ok((store, recovered))
     }
 
     /// Like [`open`](Self::open), but also opens a directory that a `quorate::Node` owns. Use it

@@ -35,6 +35,13 @@ pub(super) fn create_log<D: Disk>(
     {
         return Err(OpenError::MissingSegment { sequence });
     }
+    // Releases before 0.2 have left only this sign of their log.
+    if marking == Marking::Enforced
+        && !accepts_loss
+        && let Some(mark) = sync_mark::any_marked_end(disk).filter(|mark| Index(1) < *mark)
+    {
+        return Err(OpenError::SyncedRecordsLost { mark, found: Index(1) });
+    }
     if lock.is_none() {
         // Without the lock, this could race with another process that creates the log.
         return Err(doing("create the log")(io::ErrorKind::PermissionDenied.into()));
