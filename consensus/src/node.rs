@@ -2,8 +2,10 @@
 
 mod application;
 mod error;
+mod identity;
 
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -14,8 +16,11 @@ use quorate_transport::{CallError, CommandError, DriveError, Driver, Handle, dri
 
 use self::application::Machine;
 pub use self::error::{StopError, WriteError};
+use self::identity::Fenced;
 use crate::Membership;
-use crate::raft::{self, Answer, OpenError, Query, Raft, ReadError, Record};
+use crate::raft::{
+    self, Answer, ConfigError, OpenError, Query, Raft, ReadError, Record, RestoreError,
+};
 
 /// A handle of a Raft node that applies commands `C` to a state `S`, and answers each with an `A`.
 /// Cheap to clone.
@@ -27,6 +32,13 @@ use crate::raft::{self, Answer, OpenError, Query, Raft, ReadError, Record};
 /// changed and encoded in the task of the node, so a slow command or a large state delays
 /// heartbeats. `quorate::Node::over` forwards and deduplicates writes, and gives the state a
 /// thread.
+///
+/// # Changing the members
+///
+/// Start the new node with its own id, and with the name and the founders of the cluster. Then call
+/// [`Raft::change_membership`] with `Change::Add` at the leader, through [`with`](Self::with). A
+/// node whose storage is lost may also start again with an empty one: the leader [rebuilds
+/// it](crate::raft#forgotten-entries).
 ///
 /// # Invariants
 ///
@@ -40,11 +52,15 @@ pub struct RaftNode<S, C, A> {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NodeConfig {
+    /// The name of the cluster. Not empty.
+    pub name: String,
+    /// The members with which the cluster begins. Any other node waits until it is added.
+    ///
+    /// The name and the founders identify the cluster, so they are the same for all nodes, and
+    /// never change. A node ignores the frames of other clusters, and refuses their storages.
+    pub founders: Membership,
     /// The id, the timeouts and the limits of the node.
     pub raft: raft::Config,
-    /// The members with which the cluster begins. Ignored if the storage has records. Leave it
-    /// empty to join a running cluster.
-    pub members: Membership,
     /// The seed of the election timeouts, for a simulation. Default: `None`, which draws one.
     pub seed: Option<u64>,
     /// The number of writes that may wait for their answers. Default: 65,536.
@@ -52,11 +68,40 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Makes the default settings of the node `id`, in a cluster that begins with `voters`.
+    /// Makes the default settings of the node `id`, in the cluster `name`. All `founders` vote.
     #[must_use]
-    pub fn new(id: NodeId, voters: impl IntoIterator<Item = NodeId>) -> Self {
-        let members = Membership::of(voters);
-        Self { raft: raft::Config::new(id), members, seed: None, max_writes: 1 << 16 }
+    pub fn new(name: &str, id: NodeId, founders: impl IntoIterator<Item = NodeId>) -> Self {
+        Self {
+            name: name.to_owned(),
+            founders: Membership::of(founders),
+            raft: raft::Config::new(id),
+            seed: None,
+            max_writes: 1 << 16,
+        }
+    }
+
+    /// Restores the core from `storage`, which must be empty or belong to this node.
+    fn open(&self, storage: &impl Storage<Record>, now: Instant) -> Result<Raft, OpenError> {
+        self.check().map_err(RestoreError::from)?;
+        #[expect(clippy::disallowed_methods, reason = "a simulation passes a seed")]
+        let seed = self.seed.unwrap_or_else(system::random);
+        let is_founder = self.founders.contains(self.raft.id);
+        let members = if is_founder { self.founders.clone() } else { Membership::default() };
+
+        let mut raft = Raft::open(self.raft.clone(), members.clone(), storage, seed, now)?;
+        raft.claim(self.owner_id(), &members)?;
+        Ok(raft)
+    }
+
+    fn check(&self) -> Result<(), ConfigError> {
+        if self.name.is_empty() {
+            return Err(ConfigError::Zero { field: "the length of name" });
+        }
+        if self.max_writes == 0 {
+            return Err(ConfigError::Zero { field: "max_writes" });
+        }
+        self.founders.electorate()?;
+        Ok(())
     }
 }
 
@@ -75,7 +120,8 @@ where
     ///
     /// # Errors
     ///
-    /// [`OpenError`] if `config` is invalid, or the records are unreadable or incomplete.
+    /// [`OpenError`] if `config` is invalid, or the records are unreadable, incomplete or those
+    /// of another node.
     #[expect(clippy::missing_panics_doc, reason = "the driver owns the sender")]
     pub fn over(
         config: NodeConfig,
@@ -85,10 +131,9 @@ where
         timer: impl Timer,
     ) -> Result<(Self, impl Future<Output = Result<(), StopError>> + Send), OpenError> {
         let (machine, mut failure) = Machine::new(&config, apply);
-        #[expect(clippy::disallowed_methods, reason = "a simulation passes a seed")]
-        let seed = config.seed.unwrap_or_else(system::random);
+        let raft = config.open(&storage, timer.now())?;
+        let transport = Fenced { transport, cluster: config.cluster_id() };
         let max_commands = config.max_writes.saturating_add(config.raft.max_pending_reads);
-        let raft = Raft::open(config.raft, config.members, &storage, seed, timer.now())?;
         let (driver, handle) = Driver::new(raft, machine, max_commands);
 
         let node = Self { handle };
@@ -134,6 +179,7 @@ where
     }
 
     /// Runs `query` on a state that has every acknowledged write. Works on any node but a witness.
+    /// A panic of `query` continues in the caller, and leaves the node running.
     ///
     /// # Errors
     ///
@@ -143,10 +189,14 @@ where
         query: impl FnOnce(&S) -> R + Send + 'static,
     ) -> Result<R, CallError<ReadError>> {
         let (caller, answer) = oneshot::channel();
+        let query = |state: &S| catch_unwind(AssertUnwindSafe(|| query(state)));
         let reader = Box::new(|state: Result<&S, ReadError>| _ = caller.send(state.map(query)));
         let begun = self.handle.with(|raft, machine, now| machine.read(raft, now, reader));
         begun?.await?.map_err(CallError::Refused)?;
-        answer.await.map_err(|_| CommandError::Closed)?.map_err(CallError::Refused)
+
+        let outcome =
+            answer.await.map_err(|_| CommandError::Closed)?.map_err(CallError::Refused)?;
+        Ok(outcome.unwrap_or_else(|panic| resume_unwind(panic)))
     }
 
     /// Waits until this node knows a leader, and returns its id. That node may have failed since.
@@ -170,6 +220,16 @@ where
         command: impl FnOnce(&mut Raft, Instant) -> R + Send + 'static,
     ) -> Result<R, CommandError> {
         self.handle.with(|raft, _, now| command(raft, now))?.await
+    }
+
+    /// Returns the number of frames that were ignored, because they were malformed or from a
+    /// cluster with another name or other founders.
+    ///
+    /// # Errors
+    ///
+    /// [`CommandError`] if the node has stopped, or too many calls are waiting.
+    pub async fn foreign_frames(&self) -> Result<u64, CommandError> {
+        self.handle.with(|_, machine, _| machine.foreign_frames)?.await
     }
 
     /// Writes a large snapshot in steps, so that it leaves room for entries. Ends with the driver.

@@ -18,7 +18,9 @@
 // open, restore          starts and restarts
 // memory_store           a storage in memory, whose queries `stored_log` answers
 // recovery, doubt, disk  disks that lost entries, may have lost them, or stopped working
+// amnesia                disks that were emptied or rolled back
 
+mod amnesia;
 mod commit;
 mod config;
 mod disk;
@@ -190,6 +192,9 @@ pub struct Raft {
     rebuild_to: Option<Index>,
     /// Set while this node is unsure whether its disk has lost its last records.
     doubt: Option<Doubt>,
+    /// Whether the node itself looks for signs of an emptied or rolled back storage. Otherwise,
+    /// that is the job of its owner.
+    notices_amnesia: bool,
     /// When this node campaigns, unless a leader contacts it first.
     election_at: Instant,
     election_timeouts: Timeouts,
@@ -452,6 +457,12 @@ impl Protocol for Raft {
         }
         if term < self.hard_state.term {
             self.reply_to_stale(from, &body);
+            return;
+        }
+
+        self.notice_amnesia(&body);
+        if self.must_stay_blank(&body) {
+            self.stats.ignored_stale += 1;
             return;
         }
 

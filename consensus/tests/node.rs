@@ -13,6 +13,8 @@ use quorate_raft_store::RaftStore;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+mod accidents;
+
 include!("node/readme.rs.txt");
 
 const IDS: [NodeId; 3] = [NodeId(0), NodeId(1), NodeId(2)];
@@ -20,7 +22,9 @@ const IDS: [NodeId; 3] = [NodeId(0), NodeId(1), NodeId(2)];
 /// The nodes of the README, with limits that make them take snapshots soon.
 struct Cluster {
     channels: [Channel<(NodeId, Bytes)>; 3],
+    name: &'static str,
     members: Membership,
+    seed: u64,
     nodes: [Option<Running>; 3],
 }
 
@@ -36,13 +40,19 @@ impl<S: Storage<Record, Query = Query, Answer = Answer> + 'static> RaftStorage f
 impl Cluster {
     fn new() -> Self {
         let channels = IDS.map(|_| async_channel::bounded(1024));
-        Self { channels, members: Membership::of(IDS), nodes: [None, None, None] }
+        Self {
+            channels,
+            name: "sums",
+            members: Membership::of(IDS),
+            seed: 0,
+            nodes: [None, None, None],
+        }
     }
 
     fn config(&self, id: NodeId) -> NodeConfig {
-        let mut config = NodeConfig::new(id, IDS);
-        config.members = self.members.clone();
-        config.seed = Some(id.0);
+        let mut config = NodeConfig::new(self.name, id, IDS);
+        config.founders = self.members.clone();
+        config.seed = Some(self.seed + id.0);
         config.raft.snapshot_after_bytes = 400;
         config.raft.snapshot_chunk_bytes = 3;
         config.raft.trailing_entries = 0;

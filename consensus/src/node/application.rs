@@ -31,6 +31,7 @@ pub(super) struct Machine<S, C, A> {
     step_bytes: usize,
     /// `None` once the node has failed. It then applies no entries and answers no reads.
     failure_sender: Option<oneshot::Sender<StopError>>,
+    pub(super) foreign_frames: u64,
 }
 
 /// Dropping it tells the caller that the outcome is unknown.
@@ -59,6 +60,7 @@ impl<S: Default + Wire, C: Wire, A> Machine<S, C, A> {
             chunk_bytes: config.raft.snapshot_chunk_bytes,
             step_bytes: config.raft.max_unpersisted_bytes / 8,
             failure_sender: Some(failure),
+            foreign_frames: 0,
         };
         (machine, failed)
     }
@@ -221,6 +223,10 @@ impl<S: Default + Send + Wire, C: Wire, A: Send> Application<Raft> for Machine<S
         if matches!(delivery, Delivery::Read { .. }) || !self.is_witness(raft) {
             self.deliver(delivery);
         }
+    }
+
+    fn undecodable(&mut self, _: NodeId) {
+        self.foreign_frames += 1;
     }
 
     fn event_to(&mut self, raft: &mut Raft, now: Instant, event: Event) {

@@ -145,10 +145,10 @@ pub struct Config {
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// [`Config::election_timeout`] is empty, or starts before two heartbeat intervals. One lost
-    /// heartbeat could then depose the leader.
+    /// [`Config::election_timeout`] is empty, ends after 100 years, or starts before two heartbeat
+    /// intervals. One lost heartbeat could then depose the leader.
     #[error(
-        "election_timeout {election_timeout:?} must not be empty, \
+        "election_timeout {election_timeout:?} must not be empty or endless, \
          nor start below 2 x heartbeat_interval, which is {heartbeat_interval:?}"
     )]
     ElectionTimeout {
@@ -254,7 +254,8 @@ impl Config {
             return Err(ConfigError::LeaseWithoutQuorumCheck);
         }
         let Range { start, end } = self.election_timeout;
-        if end <= start || start < self.heartbeat_interval.saturating_mul(2) {
+        let is_too_short = start < self.heartbeat_interval.saturating_mul(2);
+        if end <= start || is_too_short || ELECTION_TIMEOUT_MAX < end {
             return Err(ConfigError::ElectionTimeout {
                 election_timeout: start..end,
                 heartbeat_interval: self.heartbeat_interval,
@@ -323,3 +324,6 @@ fn scale(time: Duration, numerator: u128, denominator: u128) -> Duration {
 
 const PPM: u128 = 1_000_000;
 const CLOCK_DRIFT_PPM_MAX: u32 = 500_000;
+
+/// Multiples of a longer timeout could overflow.
+const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);

@@ -10,8 +10,7 @@ use super::{Answer, Query, Record, StoredLog};
 /// The storage of one node, in memory. Clones share the records, so a test can restart a node from
 /// a clone.
 ///
-/// The records end with the process. A node that returns with an empty storage has forgotten its
-/// votes, and needs a new id. `quorate_raft_store::RaftStore` keeps the records on a disk.
+/// The records end with the process. `quorate_raft_store::RaftStore` keeps them on a disk.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore(Arc<Mutex<Contents>>);
 
@@ -47,7 +46,7 @@ impl Storage<Record> for MemoryStore {
         let mut contents = self.lock();
         // Each run numbers its writes from 1.
         let last = contents.last_write;
-        assert!(write.0 == 1 || write.0 == last.0 + 1, "write {write} follows write {last}");
+        assert!(write.0 == 1 || write.0 == last.0 + 1, "two nodes share one store");
 
         contents.last_write = write;
         contents.log.apply(&record);

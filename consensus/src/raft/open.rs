@@ -7,8 +7,6 @@ use super::{Config, Raft, Record, Recovered, RestoreError};
 use crate::Membership;
 
 /// Why a node cannot start from its storage. Nothing was written.
-///
-/// Do not empty the storage to start the node anyway: it would forget its votes.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -23,11 +21,20 @@ pub enum OpenError {
     /// entry. [`Raft::doubt`] describes a recovery that keeps the node's id.
     #[error("the log may have lost its last record: replace the node by one with a new id")]
     InDoubt,
+    /// The storage of a `RaftNode` was written with another id, cluster name or list of founders.
+    #[error(
+        "the storage belongs to another node or cluster: check the id, the name and the founders, \
+         which stay the same when the members change"
+    )]
+    OtherOwner,
 }
 
 impl Raft {
     /// Restores the node from `storage`, as a follower. If `storage` is empty, makes a new node
     /// whose cluster begins with `members`. A new node without members waits until it is added.
+    ///
+    /// An empty node that finds a running cluster does not vote until the leader has rebuilt it,
+    /// since it may have [forgotten entries](super#forgotten-entries).
     ///
     /// The application starts empty, and receives the newest snapshot and all later entries. Use a
     /// different `seed` for each start of each node. `now` is the time of the driver's timer.
@@ -73,7 +80,29 @@ impl Raft {
         // A node that got only a part of its records must not run.
         match failure {
             Some(error) => Err(error.into()),
-            None => Ok(raft?),
+            None => Ok(Self { notices_amnesia: true, ..raft? }),
         }
+    }
+
+    /// Ties the records to `owner`, a number of 31 bits other than 0. It is kept in the upper half
+    /// of the generation, which every storage preserves. `members` are those given to `open`.
+    #[cfg(feature = "driver")]
+    pub(crate) fn claim(&mut self, owner: u32, members: &Membership) -> Result<(), OpenError> {
+        let super::HardState { term, generation, .. } = self.hard_state;
+        let claimed = u64::from(owner) << 32;
+        if generation >> 32 == u64::from(owner) {
+            return Ok(());
+        }
+
+        // The first run may have crashed before its claim was durable, and so before any term.
+        let is_unused = generation >> 32 == 0 && term.0 == 0 && self.membership() == members;
+        if !is_unused {
+            return Err(OpenError::OtherOwner);
+        }
+        self.set_hard_state(super::HardState {
+            generation: claimed | generation,
+            ..self.hard_state
+        });
+        Ok(())
     }
 }

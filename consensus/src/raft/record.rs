@@ -74,7 +74,8 @@ pub struct HardState {
     pub term: Term,
     /// The candidate that this node voted for in `term`, if any.
     pub vote: Option<NodeId>,
-    /// The number of times that the node was started.
+    /// Grows by one with each start of the node. A `RaftNode` keeps a hash of its identity in the
+    /// upper 32 bits.
     pub generation: u64,
     /// Whether acknowledged entries were lost, and not all are restored. The node must not vote.
     pub is_log_lost: bool,

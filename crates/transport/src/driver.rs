@@ -203,12 +203,8 @@ where
                 Output::Fetch { fetch, query } => {
                     fetches.push(storage.fetch(query).map(move |answer| (fetch, answer)));
                 }
-                Output::Deliver(delivery) => {
-                    driver.application.deliver_to(&mut driver.core, timer.now(), delivery);
-                }
-                Output::Event(event) => {
-                    driver.application.event_to(&mut driver.core, timer.now(), event);
-                }
+                Output::Deliver(delivery) => driver.deliver(timer.now(), delivery),
+                Output::Event(event) => driver.report(timer.now(), event),
             }
         }
 
@@ -245,7 +241,7 @@ where
                 driver.core.handle_fetched(timer.now(), fetch, answer?);
             }
             command = command => if let Some(command) = command {
-                command(&mut driver, timer.now())
+                command(&mut driver, timer.now());
             },
             frame = received => {
                 // A closed transport is the signal to stop.
@@ -326,6 +322,14 @@ impl Unsynced {
 }
 
 impl<P: Protocol<Message: Wire>, A: Application<P>> Driver<P, A> {
+    fn deliver(&mut self, now: Instant, delivery: P::Delivery) {
+        self.application.deliver_to(&mut self.core, now, delivery);
+    }
+
+    fn report(&mut self, now: Instant, event: P::Event) {
+        self.application.event_to(&mut self.core, now, event);
+    }
+
     /// Handles up to `BURST` queued commands and as many queued frames, so that their records share
     /// a sync. Then lets the core check its deadlines.
     fn handle_waiting(&mut self, transport: &impl Transport, timer: &impl Timer) {

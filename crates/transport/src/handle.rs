@@ -100,7 +100,7 @@ pub enum CommandError {
         limit: usize,
     },
     /// The driver has ended.
-    #[error("the driver has ended")]
+    #[error("the driver has ended: the result of its future has the cause")]
     Closed,
     /// The core is a part with an empty directory, and its host has not let it start within 10 s.
     /// Or its directory is an old copy.

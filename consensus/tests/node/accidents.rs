@@ -1,0 +1,256 @@
+//! Nodes whose operator mixes up storages, clusters and settings.
+
+use quorate_consensus::raft::{Change, OpenError, Raft};
+use quorate_core::{SplitMix64, WriteId};
+use tokio::time::timeout;
+
+use super::*;
+
+const LONG: Duration = Duration::from_secs(10);
+
+impl Cluster {
+    fn try_start(&self, config: NodeConfig, store: MemoryStore) -> Result<(), OpenError> {
+        let link = Link(config.raft.id, self.channels.clone());
+        RaftNode::over(config, add, store, link, Tokio).map(drop)
+    }
+
+    fn is_running(&self, id: NodeId) -> bool {
+        self.nodes[id.0 as usize].is_some()
+    }
+}
+
+/// Returns a cluster whose sum is 5 on all nodes, its stores, and its nodes with the leader first.
+async fn settled() -> (Cluster, [MemoryStore; 3], [NodeId; 3]) {
+    let stores = IDS.map(|_| MemoryStore::new());
+    let mut cluster = Cluster::new();
+    for id in IDS {
+        cluster.start(id, stores[id.0 as usize].clone());
+    }
+    let leader = cluster.leader().await;
+    cluster.node(leader).write(5).await.unwrap();
+    sleep(LONG).await;
+
+    let mut ids = IDS;
+    ids.rotate_left(leader.0 as usize);
+    (cluster, stores, ids)
+}
+
+fn copy_of(store: &MemoryStore) -> MemoryStore {
+    let copy = MemoryStore::new();
+    for (write, record) in (1..).zip(store.replay()) {
+        copy.append(WriteId(write), record.unwrap()).unwrap();
+    }
+    copy
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_emptied_node_does_not_elect_one_that_lacks_a_write() {
+    for start_delay in [0, 1_100].map(Duration::from_millis) {
+        empty_a_node_of_the_quorum(start_delay).await;
+    }
+}
+
+/// The `start_delay` of the lagging node decides which of both campaigns first.
+async fn empty_a_node_of_the_quorum(start_delay: Duration) {
+    let (mut cluster, stores, [leader, emptied, lagging]) = settled().await;
+    cluster.kill(lagging).await;
+    assert_eq!(cluster.node(leader).write(1).await, Ok(6));
+    cluster.kill(leader).await;
+    cluster.kill(emptied).await;
+
+    cluster.start(emptied, MemoryStore::new());
+    cluster.seed += 10;
+    sleep(start_delay).await;
+    cluster.start(lagging, stores[lagging.0 as usize].clone());
+    assert!(timeout(LONG, cluster.node(lagging).leader()).await.is_err());
+
+    cluster.start(leader, stores[leader.0 as usize].clone());
+    cluster.leader().await;
+    sleep(LONG).await;
+    for id in IDS {
+        assert_eq!(cluster.sum(id).await, 6);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_leader_rebuilds_an_emptied_or_rolled_back_node_which_then_votes() {
+    for is_emptied in [true, false] {
+        let (mut cluster, stores, [leader, follower, _]) = settled().await;
+        let old =
+            if is_emptied { MemoryStore::new() } else { copy_of(&stores[follower.0 as usize]) };
+        cluster.node(leader).write(1).await.unwrap();
+        sleep(LONG).await;
+
+        cluster.kill(follower).await;
+        cluster.start(follower, old);
+        sleep(LONG).await;
+        assert_eq!(cluster.sum(follower).await, 6);
+
+        cluster.kill(leader).await;
+        assert_eq!(cluster.node(cluster.leader().await).write(1).await, Ok(7));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_storage_of_another_node_or_cluster_is_refused() {
+    let (mut cluster, stores, _) = settled().await;
+    for id in IDS {
+        cluster.kill(id).await;
+    }
+
+    let id = NodeId(0);
+    let wrong = [
+        NodeConfig::new("sums", NodeId(1), IDS),
+        NodeConfig::new("staging", id, IDS),
+        NodeConfig::new("sums", id, [id]),
+    ];
+    for config in wrong {
+        let refused = cluster.try_start(config, stores[0].clone());
+        assert!(matches!(refused, Err(OpenError::OtherOwner)), "{refused:?}");
+    }
+    cluster.try_start(NodeConfig::new("sums", id, IDS), stores[0].clone()).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_of_another_cluster_is_ignored_and_counted() {
+    let (mut cluster, _, [leader, replaced, _]) = settled().await;
+    cluster.kill(replaced).await;
+    cluster.name = "staging";
+    cluster.start(replaced, MemoryStore::new());
+    sleep(LONG).await;
+
+    assert_eq!(cluster.status(replaced).await.last_index, Index::ZERO);
+    for id in [leader, replaced] {
+        assert!(cluster.node(id).foreign_frames().await.unwrap() > 0);
+    }
+    assert_eq!(cluster.sum(leader).await, 5);
+}
+
+/// The founders are stored in a hash, so their encoding must never change.
+#[tokio::test(start_paused = true)]
+async fn the_identity_keeps_its_bytes() {
+    let mut cluster = Cluster::new();
+    let store = MemoryStore::new();
+    cluster.start(NodeId(0), store.clone());
+    let (_, frame) = cluster.channels[1].1.recv().await.unwrap();
+    let generation = store.replay().filter_map(|record| match record.unwrap() {
+        Record::HardState(state) => Some(state.generation),
+        _ => None,
+    });
+    assert!(frame.ends_with(&[0x75, 0xd4, 0x9e, 0x7f]), "{frame:?}");
+    assert_eq!(generation.last(), Some(0x4461_0ff6_0000_0001));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_grows_from_one_founder() {
+    let mut cluster = in_memory(Membership::of([NodeId(0)]));
+    let founder = cluster.node(cluster.leader().await);
+    founder.write(5).await.unwrap();
+    for id in [NodeId(1), NodeId(2)] {
+        let add = move |raft: &mut Raft, now| raft.change_membership(now, Change::Add(id));
+        founder.with(add).await.unwrap().unwrap();
+        sleep(LONG).await;
+    }
+
+    cluster.kill(NodeId(0)).await;
+    assert_eq!(cluster.node(cluster.leader().await).write(1).await, Ok(6));
+}
+
+#[test]
+fn settings_that_cannot_work_are_refused() {
+    let mistakes: [fn(&mut NodeConfig); 4] = [
+        |config| config.name.clear(),
+        |config| config.founders = Membership::default(),
+        |config| config.max_writes = 0,
+        |config| config.raft.election_timeout.end = Duration::MAX,
+    ];
+    let cluster = Cluster::new();
+    for mistake in mistakes {
+        let mut config = cluster.config(NodeId(0));
+        mistake(&mut config);
+        let refused = cluster.try_start(config, MemoryStore::new());
+        assert!(matches!(refused, Err(OpenError::Restore(_))), "{refused:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_query_that_panics_leaves_the_node_running() {
+    let (cluster, _, [leader, ..]) = settled().await;
+    let node = cluster.node(leader).clone();
+    let reading = tokio::spawn(async move { node.read(|sum| assert_eq!(*sum, 0)).await });
+    assert!(reading.await.unwrap_err().is_panic());
+    assert_eq!(cluster.sum(leader).await, 5);
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_node_stops_once_its_directory_is_deleted() {
+    let data = tempfile::tempdir().unwrap();
+    let (store, _) = RaftStore::open(data.path(), quorate_wal::Config::default()).unwrap();
+    let mut cluster = Cluster { members: Membership::of([NodeId(0)]), ..Cluster::new() };
+    cluster.start(NodeId(0), store);
+    let node = cluster.node(cluster.leader().await).clone();
+    node.write(5).await.unwrap();
+
+    data.close().unwrap();
+    assert_eq!(timeout(LONG, node.write(1)).await, Ok(Err(WriteError::Unknown)));
+    let stopped = cluster.nodes[0].take().unwrap().task.await.unwrap().unwrap_err();
+    assert!(format!("{stopped:?}").contains("was deleted"), "{stopped:?}");
+}
+
+/// Nodes start late, and crash from the first moment on. One of them loses its storage.
+#[tokio::test(start_paused = true)]
+async fn no_write_is_lost_among_crashes_and_an_emptied_storage() {
+    for seed in 0..25 {
+        let mut random = SplitMix64::new(seed);
+        let mut stores = IDS.map(|_| MemoryStore::new());
+        let mut cluster = Cluster::new();
+        let mut acknowledged = 0;
+        let mut has_emptied = false;
+
+        for _ in 0..60 {
+            let id = NodeId(random.below(3));
+            let slot = id.0 as usize;
+            // Two blank nodes would found the cluster again, which the manual lists as a limit.
+            let have_entries = stores.iter().all(has_entries);
+            cluster.seed = random.next_u64() >> 1;
+
+            match random.below(5) {
+                _ if !cluster.is_running(id) => cluster.start(id, stores[slot].clone()),
+                0 => cluster.kill(id).await,
+                1 if have_entries && !has_emptied => {
+                    cluster.kill(id).await;
+                    stores[slot] = MemoryStore::new();
+                    has_emptied = true;
+                }
+                _ => {
+                    if let Ok(sum) = cluster.node(id).write(1).await {
+                        assert!(acknowledged < sum, "seed {seed}");
+                        acknowledged = sum;
+                    }
+                }
+            }
+            sleep(Duration::from_millis(random.below(700))).await;
+        }
+
+        for id in IDS {
+            if !cluster.is_running(id) {
+                cluster.start(id, stores[id.0 as usize].clone());
+            }
+        }
+        sleep(LONG).await;
+        let sum = cluster.sum(NodeId(0)).await;
+        assert!(acknowledged <= sum, "seed {seed}");
+        for id in IDS {
+            assert_eq!(cluster.sum(id).await, sum, "seed {seed}");
+            assert!(!cluster.status(id).await.is_log_lost, "seed {seed}");
+        }
+        for id in IDS {
+            cluster.kill(id).await;
+        }
+    }
+}
+
+fn has_entries(store: &MemoryStore) -> bool {
+    store.replay().any(|record| matches!(record, Ok(Record::Entries(_))))
+}
