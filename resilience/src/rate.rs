@@ -135,6 +135,23 @@ impl Quota {
         self.burst
     }
 
+    /// Returns the nanoseconds in which an empty bucket refills. Quotas for which this is equal can
+    /// share a bucket: its debt is then the same fraction of each burst. With any other quota, the
+    /// debt of a daily limit could block a limit per second for a day.
+    fn refill_nanos(self) -> u64 {
+        if self.is_per_period() {
+            return self.per;
+        }
+        let nanos = (u128::from(self.per) * u128::from(self.burst)).div_ceil(self.cells.into());
+        u64::try_from(nanos).expect("a refill takes at most 500 days")
+    }
+
+    /// Returns the one of both quotas that admits fewer cells in the long run.
+    fn slower(self, other: Self) -> Self {
+        let cells_in = |quota: Self, nanos: u64| u128::from(quota.cells) * u128::from(nanos);
+        if cells_in(other, self.per) < cells_in(self, other.per) { other } else { self }
+    }
+
     /// Returns whether the quota reads "so many in a period". A token bucket admits almost twice
     /// that in the first period, which callers that wait must not do.
     const fn is_per_period(&self) -> bool {
@@ -174,7 +191,8 @@ impl NotUntil {
 impl From<NotUntil> for Rejected {
     #[inline]
     fn from(error: NotUntil) -> Self {
-        Self::new(Reason::RateLimited, error.wait())
+        let reason = if error.wait().is_some() { Reason::RateLimited } else { Reason::TooCostly };
+        Self::new(reason, error.wait())
     }
 }
 

@@ -63,6 +63,8 @@ pub enum Reason {
     StoreFailed,
     /// The key is too long for a shared rate limit.
     KeyTooLarge,
+    /// The call costs more cells than the rate limit ever has at once.
+    TooCostly,
 }
 
 impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> Error<E> {
@@ -168,6 +170,7 @@ impl Reason {
             Self::Injected => "injected",
             Self::StoreFailed => "store-failed",
             Self::KeyTooLarge => "key-too-large",
+            Self::TooCostly => "too-costly",
         }
     }
 
@@ -185,6 +188,7 @@ impl Reason {
             Self::Injected => "a fault was injected",
             Self::StoreFailed => "the store of the rate limit has failed",
             Self::KeyTooLarge => "the key of the rate limit is too long",
+            Self::TooCostly => "it costs more than the whole quota, so split it",
         }
     }
 }

@@ -92,6 +92,7 @@ fn a_key_can_have_its_own_quota() {
     assert_eq!(lab.admitted(&limiter, "ada", 10), 1);
     assert_eq!(admitted(limiter.quota()), 0);
     assert_eq!(admitted(Quota::per_minute(3)), 3);
+    assert_eq!(admitted(Quota::per_minute(2)), 0, "a change gives no new burst");
 }
 
 #[test]

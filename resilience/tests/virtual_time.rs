@@ -183,7 +183,9 @@ fn the_quota_of_a_key_changes_from_call_to_call() {
     let remaining = limiter.check_with("ada", paid, 4).unwrap();
     assert_eq!((remaining.cells, remaining.full_in), (6, 400 * MILLI));
     assert_eq!(limiter.check_with("ada", paid, 7).unwrap_err().retry_after, Some(100 * MILLI));
-    assert_eq!(limiter.check_with("ada", paid, 11).unwrap_err().retry_after, None);
+    let too_costly = limiter.check_with("ada", paid, 11).unwrap_err();
+    assert_eq!(too_costly.retry_after, None);
+    assert!(too_costly.to_string().ends_with("split it"), "{too_costly}");
     assert!(limiter.check("ada").is_err(), "the return to a quota gives no new burst");
 
     let started = time.now();
@@ -191,6 +193,19 @@ fn the_quota_of_a_key_changes_from_call_to_call() {
         time.run(limiter.until_ready_with("bob", paid));
     }
     assert_eq!(time.now() - started, 200 * MILLI);
+}
+
+#[test]
+fn a_change_of_the_quota_gives_no_new_burst() {
+    let limiter = KeyedRateLimiter::per_second(1).with_timer(VirtualTime::new().timer());
+    let admitted = |calls, per_minute| {
+        let quota = Quota::per_minute(per_minute);
+        (0..calls).filter(|_| limiter.check_with("ada", quota, 1).is_ok()).count()
+    };
+    assert_eq!(admitted(50, 100), 50);
+    assert_eq!(admitted(1000, 60), 30, "half of the burst is used");
+    assert_eq!(admitted(1000, 50), 0);
+    assert_eq!(admitted(1000, 200), 0);
 }
 
 #[test]

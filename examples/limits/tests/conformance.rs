@@ -50,7 +50,7 @@ async fn the_key_of_a_bucket_never_changes_and_expires_with_its_debt() {
     let Some(server) = valkey::Server::start() else { return };
     limiter(RedisStore::from_url(&server.url()).unwrap(), 3).check("ada").await.unwrap();
 
-    let seconds: u64 = command(&server, &["TTL", "quorate:limit:1:17280000000000:3:0::ada"]);
+    let seconds: u64 = command(&server, &["TTL", "quorate:limit:1:17280000000000:3:3:api:ada"]);
     assert!((80_000..=DAY.as_secs() + 1).contains(&seconds), "{seconds}");
 }
 

@@ -1,6 +1,6 @@
 //! Finds the address of a client behind trusted proxies.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use http::HeaderMap;
@@ -12,7 +12,8 @@ use crate::rate::{ClientKey, DEFAULT_IPV6_PREFIX};
 /// The proxies in front of a server, whose `X-Forwarded-For` is believed. The default has none.
 ///
 /// Each proxy appends the address of its caller to that header, and a client can put anything
-/// before it. The client is therefore the last address that is not of a trusted proxy.
+/// before it. The client is therefore the last address that is not of a trusted proxy. If that
+/// entry is no address, such as `unknown`, the proxy that has written it counts as the client.
 ///
 /// # Examples
 ///
@@ -59,7 +60,8 @@ impl Proxies {
     pub fn client(&self, peer: IpAddr, headers: &HeaderMap) -> ClientKey {
         // Split bytes, because the part that the client has written need not be text.
         let lines = headers.get_all("x-forwarded-for").into_iter().rev();
-        let mut callers = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
+        let entries = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
+        let mut callers = entries.map(<[u8]>::trim_ascii).filter(|entry| !entry.is_empty());
 
         let mut client = peer;
         while self.trusts(client)
@@ -89,16 +91,30 @@ impl FromStr for Proxies {
         let mut proxies = Self::default();
         let entries = list.split([',', '\u{feff}']).flat_map(str::split_whitespace);
         for (position, entry) in (1..).zip(entries) {
-            let address = || entry.parse().map(|address: IpAddr| address.to_canonical().into());
-            let network = entry.parse().or_else(|_| address());
-            proxies.trusted.push(network.map_err(|_| ParseProxiesError { position })?);
+            let network = entry.parse().or_else(|_| entry.parse::<IpAddr>().map(IpNet::from));
+            let network = network.map_err(|_| ParseProxiesError { position })?;
+            proxies.trusted.push(canonical(network));
         }
         Ok(proxies)
     }
 }
 
-/// Some proxies write the port too.
+/// Writes an IPv4 network that is mapped into IPv6 as an IPv4 network.
+fn canonical(network: IpNet) -> IpNet {
+    let IpNet::V6(mapped) = network else { return network };
+    match (mapped.addr().to_ipv4_mapped(), mapped.prefix_len().checked_sub(96)) {
+        (Some(address), Some(bits)) => IpNet::new_assert(address.into(), bits),
+        _ => network,
+    }
+}
+
+/// Some proxies write the port too, with or without brackets around an IPv6 address.
 fn parse_address(entry: &[u8]) -> Option<IpAddr> {
-    let entry = str::from_utf8(entry).ok()?.trim();
-    entry.parse().or_else(|_| entry.parse().map(|address: SocketAddr| address.ip())).ok()
+    let entry = str::from_utf8(entry).ok()?;
+    let parse = |address: &str| address.trim_matches(['[', ']']).parse().ok();
+    parse(entry).or_else(|| {
+        let (address, port) = entry.rsplit_once(':')?;
+        port.parse::<u16>().ok()?;
+        parse(address)
+    })
 }

@@ -68,7 +68,7 @@ impl RateLimitLayer {
     /// Adds headers to each response: `RateLimit-Limit` is the burst, `RateLimit-Remaining` what is
     /// left of it, and `RateLimit-Reset` the seconds until it is whole again. A rejection has 0
     /// left, and `Retry-After` in place of the last header. Of nested layers, the one with the
-    /// fewest cells left reports.
+    /// fewest cells left reports. A request that costs more than the burst gets none.
     #[must_use]
     pub const fn with_headers(mut self) -> Self {
         self.tariff.has_headers = true;

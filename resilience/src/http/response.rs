@@ -178,7 +178,9 @@ pub(super) fn report(permit: &mut Option<Permit>, failed: Option<bool>) {
 
 fn rejection<B: Default>(rejected: Rejected, is_grpc: bool) -> Response<B> {
     let (status, code) = match rejected.reason {
-        Reason::RateLimited => (StatusCode::TOO_MANY_REQUESTS, grpc::RESOURCE_EXHAUSTED),
+        Reason::RateLimited | Reason::TooCostly => {
+            (StatusCode::TOO_MANY_REQUESTS, grpc::RESOURCE_EXHAUSTED)
+        }
         Reason::KeyTooLarge => (StatusCode::BAD_REQUEST, grpc::INVALID_ARGUMENT),
         _ => (StatusCode::SERVICE_UNAVAILABLE, grpc::UNAVAILABLE),
     };

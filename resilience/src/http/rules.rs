@@ -155,7 +155,8 @@ fn is_idempotent(head: &Parts) -> bool {
 
 fn is_from_breaker<R>(response: &Response<R>) -> bool {
     let rejected = response.extensions().get::<Rejected>();
-    rejected.is_some_and(|rejected| rejected.reason != Reason::RateLimited)
+    rejected
+        .is_some_and(|rejected| !matches!(rejected.reason, Reason::RateLimited | Reason::TooCostly))
 }
 
 /// Returns the delay in `Retry-After`, or `None` if the header is missing, malformed or past.

@@ -23,6 +23,7 @@ use crate::{ConfigError, Rejected};
 /// again, so the limit is exact while the active keys fit. Further keys share an overflow table of
 /// a quarter of that size, in which a new key replaces the one that has used the least of its
 /// burst. A flood of keys therefore locks no client out, and lifts no limit in the main table.
+/// Clients beyond both tables may escape their limit.
 ///
 /// # Examples
 ///
@@ -133,7 +134,8 @@ impl KeyedRateLimiter {
     }
 
     /// Like [`check_n`](Self::check_n), with a `quota` for this key, which may change from call to
-    /// call. A key has a separate bucket for each quota, so a change gives it one further burst.
+    /// call. The key keeps the fraction of its burst that it has used. Only quotas that differ in
+    /// the time to refill a burst, such as one per second and one per day, have separate buckets.
     ///
     /// # Errors
     ///
@@ -205,11 +207,16 @@ impl KeyedRateLimiter {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// In a common bucket, the debt of a daily quota would block a quota per second for a day.
+    /// Returns the hash of the bucket in which `key` counts against `quota`.
     fn hash_of(&self, key: impl Hash, quota: Quota) -> u64 {
         let limits = &self.shared.limits;
         let hash = limits.hash_of(key);
-        if quota == self.shared.quota { hash } else { limits.hash_of((hash, quota)) }
+        let refill = quota.refill_nanos();
+        if refill == self.shared.quota.refill_nanos() {
+            hash
+        } else {
+            limits.hash_of((hash, refill))
+        }
     }
 
     /// Takes `cells` from the bucket with `hash`, and returns its new arrival.

@@ -12,8 +12,9 @@ use super::script::{Server, request, send};
 
 #[test]
 fn only_trusted_proxies_name_the_client() {
-    let proxies: Proxies = "\u{feff}10.0.0.0/8,\r\n 192.0.2.1 fd00::/8".parse().unwrap();
-    let cases: [(&str, &[&[u8]], &str); 10] = [
+    let proxies: Proxies =
+        "\u{feff}10.0.0.0/8,\r\n 192.0.2.1 fd00::/8 ::ffff:172.16.0.0/108".parse().unwrap();
+    let cases: [(&str, &[&[u8]], &str); 16] = [
         ("203.0.113.9", &[b"198.51.100.7"], "203.0.113.9"),
         ("10.0.0.1", &[], "10.0.0.1"),
         ("10.0.0.1", &[b"198.51.100.7"], "198.51.100.7"),
@@ -24,6 +25,12 @@ fn only_trusted_proxies_name_the_client() {
         ("10.0.0.1", &[b"10.0.0.2, 198.51.100.7"], "198.51.100.7"),
         ("10.0.0.1", &[b"\xff\xfe, 198.51.100.7"], "198.51.100.7"),
         ("10.0.0.1", &[b"1.1.1.1, unknown"], "10.0.0.1"),
+        ("10.0.0.1", &[b"[2001:db8::7]"], "2001:db8::"),
+        ("10.0.0.1", &[b"2001:db8:1:2:3:4:5:6:51234"], "2001:db8:1:2::"),
+        ("10.0.0.1", &[b"::ffff:198.51.100.7:51234"], "198.51.100.7"),
+        ("10.0.0.1", &[b"198.51.100.7,"], "198.51.100.7"),
+        ("10.0.0.1", &[b"198.51.100.7", b""], "198.51.100.7"),
+        ("172.16.0.1", &[b"198.51.100.7"], "198.51.100.7"),
     ];
     for (peer, lines, expected) in cases {
         let mut headers = HeaderMap::new();
@@ -65,9 +72,9 @@ fn both_layers_take_quota_and_cost_from_the_request_and_report_the_rest() {
     for (head, expected) in [
         ("GET", "200 6 5 10 -"),
         ("GET; cost=7", "429 - - - -"),
-        ("GET; cost=5", "200 6 0 60 -"),
+        ("GET; paid=1; cost=10", "200 60 40 20 -"),
+        ("GET; cost=4", "200 6 0 60 -"),
         ("GET; cost=2", "429 6 0 - 20"),
-        ("GET; paid=1; cost=7", "200 60 53 7 -"),
     ] {
         let server = Server::new("200", "");
         let response = send(local.layer(server.clone()), request(head, "")).unwrap();

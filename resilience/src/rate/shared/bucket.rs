@@ -41,7 +41,8 @@ pub struct Bucket {
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Request {
-    /// The key of the bucket, of any bytes. All requests with one key have the same quota.
+    /// The key of the bucket, of any bytes. All requests with one key have the same `tolerance`,
+    /// apart from rounding.
     pub key: Vec<u8>,
     /// The most cells to take. 0 only tests the store. A call that costs several cells of its quota
     /// is one cell here, with a longer interval, so that it gets all of them or none.
@@ -98,6 +99,20 @@ impl Request {
         // In a common bucket, the debt of a daily quota would block a quota per second for a day.
         let prefix = format!("{interval}:{}:", quota.burst);
         Self { key: [prefix.as_bytes(), key.as_ref()].concat(), cells, interval, tolerance }
+    }
+
+    /// Like [`new`](Self::new), in a limit whose `usual` quota may be another one. Quotas with the
+    /// same time to refill get the same key.
+    pub(super) fn in_limit(key: &[u8], usual: Quota, quota: Quota, cells: u32) -> Self {
+        let request = Self::new(key, quota, cells);
+        if quota == usual {
+            return request;
+        }
+
+        let per = quota.refill_nanos();
+        let common =
+            if per == usual.refill_nanos() { usual } else { Quota { cells: 1, per, burst: 1 } };
+        Self { key: Self::new(key, common, cells).key, ..request }
     }
 
     /// Returns what is left of the bucket after `grant`, if each cell of this request has `cost`

@@ -90,7 +90,8 @@ impl Certainty for CheckError {
 impl From<CheckError> for Rejected {
     fn from(error: CheckError) -> Self {
         let reason = match error {
-            CheckError::Limited { .. } | CheckError::TooCostly { .. } => Reason::RateLimited,
+            CheckError::Limited { .. } => Reason::RateLimited,
+            CheckError::TooCostly { .. } => Reason::TooCostly,
             CheckError::TooLarge { .. } => Reason::KeyTooLarge,
             CheckError::Store(_) => Reason::StoreFailed,
         };

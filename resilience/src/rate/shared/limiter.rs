@@ -120,7 +120,7 @@ impl<T: Timer> SharedLimiter<T> {
     }
 
     /// Like [`check_n`](Self::check_n), with a `quota` for this key, which may change from call to
-    /// call. A key has a separate bucket for each quota, so a change gives it one further burst.
+    /// call, as with [`KeyedRateLimiter::check_with`].
     ///
     /// Returns what was left after the last request of this instance. A call that costs 0 does not
     /// ask the store, and reports a full bucket.
@@ -324,7 +324,9 @@ impl<T: Timer> Instance<T> {
 
         // `Outage::Allow` has no local limit.
         let Some(local) = &self.local else { return Ok(untouched(terms.quota)) };
-        let checked = local.check_at(self.timer.now(), key, local.quota(), terms.cost);
+        let is_usual = terms.quota == self.config.quota;
+        let quota = if is_usual { local.quota() } else { local.quota().slower(terms.quota) };
+        let checked = local.check_at(self.timer.now(), key, quota, terms.cost);
         checked.map_err(|not_until| match not_until.wait() {
             Some(retry_after) => CheckError::Limited { retry_after },
             // The call is too large for the local quota, so it has to wait for the store.

@@ -144,7 +144,8 @@ impl Stock {
         // The length keeps names and keys apart, whatever bytes they have.
         let prefix = format!("{}:{}:", config.name.len(), config.name);
         let key = [prefix.as_bytes(), key].concat();
-        let mut request = Request::new(key, terms.quota, waiting.saturating_add(spare));
+        let mut request =
+            Request::in_limit(&key, config.quota, terms.quota, waiting.saturating_add(spare));
         request.interval *= u64::from(terms.cost);
         Order {
             request,
