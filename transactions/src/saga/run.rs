@@ -397,6 +397,15 @@ impl Dispatcher {
         self.outcomes.clear();
     }
 
+    /// Ends the waits for writes, because the log takes none.
+    #[cfg(feature = "directory")]
+    fn dismiss_writers(&mut self) {
+        // Each place stays, for the event that comes if the log recovers.
+        for caller in &mut self.recorded {
+            (*caller, _) = oneshot::channel();
+        }
+    }
+
     /// Adds a caller that waits for the outcome of `id`.
     fn await_outcome(&mut self, id: SagaId, caller: oneshot::Sender<Outcome>) {
         let waiting = self.outcomes.entry(id).or_default();

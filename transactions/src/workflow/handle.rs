@@ -28,7 +28,9 @@ impl Handle {
         };
         loop {
             let outcome = self.workflows.sagas().run_to_outcome(number, look).await;
-            if let Some(result) = result_of(&outcome.map_err(Error::of_call)?) {
+            if let Some(result) =
+                result_of(&outcome.map_err(|error| self.workflows.explain(error))?)
+            {
                 return result;
             }
             // An operator may have resumed the saga already.
@@ -70,7 +72,12 @@ impl Handle {
         let store = move |executor: &mut Executor, now| {
             executor.signal(now, number, signal).map_err(Error::from)
         };
-        let first = self.workflows.sagas().run_durably(store).await.map_err(Error::of_call)?;
+        let first = self
+            .workflows
+            .sagas()
+            .run_durably(store)
+            .await
+            .map_err(|error| self.workflows.explain(error))?;
         first.map_or(Ok(Receipt::First), |first| outgoing.check_repeat(&first))
     }
 
@@ -84,7 +91,11 @@ impl Handle {
     /// [`Error::Command`] if the saga is not open, is cancelled already, or has begun its pivot.
     pub async fn cancel(&self) -> Result<(), Error> {
         self.workflows.check_disk()?;
-        self.workflows.sagas().cancel(self.number()?).await.map_err(Error::of_call)
+        self.workflows
+            .sagas()
+            .cancel(self.number()?)
+            .await
+            .map_err(|error| self.workflows.explain(error))
     }
 
     /// Parks the saga at a compensation or a step that [`cancel`](Self::cancel) cannot end.
@@ -94,7 +105,11 @@ impl Handle {
     /// [`Error::Command`] if the saga runs none of these.
     pub async fn park(&self) -> Result<(), Error> {
         self.workflows.check_disk()?;
-        self.workflows.sagas().park(self.number()?).await.map_err(Error::of_call)
+        self.workflows
+            .sagas()
+            .park(self.number()?)
+            .await
+            .map_err(|error| self.workflows.explain(error))
     }
 
     /// Continues a parked saga, or abandons any open one. The [module](super#parked-sagas) lists
@@ -105,7 +120,11 @@ impl Handle {
     /// [`Error::Command`] if the resolution does not suit the saga.
     pub async fn resume(&self, to: Resolution) -> Result<(), Error> {
         self.workflows.check_disk()?;
-        self.workflows.sagas().resume(self.number()?, to).await.map_err(Error::of_call)
+        self.workflows
+            .sagas()
+            .resume(self.number()?, to)
+            .await
+            .map_err(|error| self.workflows.explain(error))
     }
 
     /// Returns the state of the saga, without waiting for its end.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::channel::oneshot;
 use quorate_core::{Runtime, Storage};
 use quorate_transport::any_runtime::AnyRuntime;
-use quorate_transport::directory;
+use quorate_transport::{CallError, directory};
 
 use super::internal::{Registry, result_of, saga_id};
 use super::{Config, Error, Functions, Handle, StartError, Status, StopError, TraceContext, Value};
@@ -135,7 +135,12 @@ impl Workflows {
     pub async fn run<O: Value>(&self, name: &str, id: &str, input: impl Value) -> Result<O, Error> {
         let number = saga_id(name, id)?;
         let start = self.prepare(name, id, input)?;
-        match self.sagas().start(number, name, start.encode()).await.map_err(Error::of_call) {
+        match self
+            .sagas()
+            .start(number, name, start.encode())
+            .await
+            .map_err(|error| self.explain(error))
+        {
             Ok(outcome) => {
                 if let Some(result) = result_of(&outcome) {
                     return result;
@@ -157,7 +162,12 @@ impl Workflows {
     pub async fn submit(&self, name: &str, id: &str, input: impl Value) -> Result<Handle, Error> {
         let number = saga_id(name, id)?;
         let start = self.prepare(name, id, input)?;
-        match self.sagas().submit(number, name, start.encode()).await.map_err(Error::of_call) {
+        match self
+            .sagas()
+            .submit(number, name, start.encode())
+            .await
+            .map_err(|error| self.explain(error))
+        {
             Err(Error::Mismatch) => self.check_repeat(number, name, &start).await?,
             other => other?,
         }
@@ -202,7 +212,8 @@ impl Workflows {
     }
 
     /// Drops the running attempts, and waits until the directory is free. The next start repeats
-    /// these attempts. Any other end counts towards `max_crashes`.
+    /// these attempts. Any other end counts towards `max_crashes`, so call this before `main`
+    /// returns.
     pub async fn stop(&self) {
         // The sender is dropped once the command has run, or at once if the executor has stopped.
         let (noting, noted) = oneshot::channel::<()>();
@@ -244,6 +255,14 @@ impl Workflows {
         Ok(())
     }
 
+    /// Names the cause if a call was ended because the log takes no writes.
+    pub(super) fn explain<E: Into<Error> + std::error::Error>(&self, error: CallError<E>) -> Error {
+        match (error, self.check_disk()) {
+            (CallError::Ended, Err(cause)) => cause,
+            (error, _) => Error::of_call(error),
+        }
+    }
+
     async fn launch<S: Send + Sync + 'static>(
         runtime: AnyRuntime,
         config: Config,
@@ -278,7 +297,7 @@ impl Workflows {
             executor.report_recorded(number);
             Ok(input)
         };
-        let stored = self.sagas().run_durably(read).await.map_err(Error::of_call)?;
+        let stored = self.sagas().run_durably(read).await.map_err(|error| self.explain(error))?;
         self.registry.check_repeat(name, stored, &start.input)
     }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
+use futures::future::join;
 use quorate_harness::wait_async::{ends, until};
 use quorate_transactions::saga::message::describe;
 use quorate_transactions::workflow::{Error, Functions, Saga, StartError, StopError, Workflows};
@@ -26,6 +27,21 @@ async fn writes_are_refused_once_the_directory_is_deleted() {
     assert!(refused.to_string().contains("was deleted"), "{refused}");
     assert!(matches!(ends(sagas.run::<u64>("double", "2", 1)).await, Err(Error::Unavailable(_))));
     assert!(matches!(ends(sagas.saga("double", "1").cancel()).await, Err(Error::Unavailable(_))));
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn calls_directly_after_a_deletion_do_not_hang() {
+    let stage = Stage::new().await.unwrap();
+    let sagas = start(&stage).await.unwrap();
+    fs::remove_dir_all(&stage.config.data).unwrap();
+
+    let calls = join(sagas.submit("double", "1", 1), sagas.run::<u64>("double", "2", 1));
+    let (submitted, run) = ends(calls).await;
+    for error in [submitted.unwrap_err(), run.unwrap_err()] {
+        assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
+        assert!(error.to_string().contains("was deleted"), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -283,17 +283,27 @@ pub(super) fn queue_error(error: RequestError) -> QueueError {
     }
 }
 
-/// Each second, passes the wall time to the executor, and asks it for its problems.
+/// Each second, passes the wall time to the executor, and asks it for its problems. Also dismisses
+/// the callers that a log without writes would keep waiting.
 async fn tick(runner: &dyn Runner, problems: &Problems) {
+    let mut seconds_full = 0_u64;
     loop {
         runner.runtime().sleep(Duration::from_secs(1)).await;
         let clock = read_clock(runner.runtime());
         let problems = Arc::clone(problems);
+        seconds_full = if runner.is_disk_full() { seconds_full + 1 } else { 0 };
+        let is_lost = seconds_full > 0 && runner.refusal_reason().await.is_some();
 
         // If the queue is full, the next second has another try.
-        let posted = runner.post(Box::new(move |executor, _, now| {
+        let posted = runner.post(Box::new(move |executor, dispatcher, now| {
             executor.set_clock(clock);
             *problems.lock() = executor.problems(now);
+            if is_lost || seconds_full > FULL_DISK_PATIENCE_SECONDS {
+                dispatcher.dismiss_writers();
+            }
+            if is_lost {
+                dispatcher.dismiss_callers();
+            }
         }));
         if posted == Err(RequestError::Stopped) {
             return;
@@ -307,3 +317,6 @@ fn read_clock(runtime: &AnyRuntime) -> Clock {
 
 /// A record has 16 MiB.
 const OUTPUT_BYTES_MAX: usize = 15 << 20;
+
+/// How long a call that has reached a full log waits for room.
+const FULL_DISK_PATIENCE_SECONDS: u64 = 10;
