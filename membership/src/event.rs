@@ -126,7 +126,9 @@ impl fmt::Display for Event {
             Self::Conflict { address } => write!(f, "a process at {address} has the same id"),
             Self::SeedsSilent { attempts } => write!(f, "no seed has answered attempt {attempts}"),
             Self::CutOff => f.write_str("no member answers: this process may be cut off"),
-            Self::Unreadable { address } => write!(f, "no key fits a datagram from {address}"),
+            Self::Unreadable { address } => {
+                write!(f, "a datagram from {address} has another key or cluster name")
+            }
             Self::WrongKey { address } => write!(f, "the process at {address} has other keys"),
             Self::Unresolved { position } => write!(f, "cannot resolve seed number {position}"),
             Self::NameCollision { node, address } => {

@@ -45,6 +45,13 @@ fn a_member_of_another_cluster_is_ignored_and_counted() {
 }
 
 #[test]
+fn a_member_with_the_id_of_its_seed_is_told_so() {
+    let seed = Cluster::start("test", config(1), "").unwrap();
+    let twin = Cluster::start("test", config(1), &seed.address().to_string()).unwrap();
+    eventually(|| twin.joined_blocking(Duration::ZERO) == Err(NotJoined::SameId));
+}
+
+#[test]
 fn an_empty_or_long_name_of_a_cluster_is_refused() {
     for name in ["", " \n", &"x".repeat(256)] {
         let refused = Cluster::start(name, config(1), "");

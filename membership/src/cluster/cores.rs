@@ -204,6 +204,9 @@ impl Cores {
         if let Some(KeyMismatch { seed, .. }) = self.key_mismatch {
             return Err(NotJoined::WrongKey { seed });
         }
+        if self.swim.stats.conflicts > 0 {
+            return Err(NotJoined::SameId);
+        }
         let silent = || NotJoined::Silent { seeds: self.seeds.clone() };
         Err(self.lookups.unresolved().unwrap_or_else(silent))
     }

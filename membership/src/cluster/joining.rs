@@ -31,6 +31,9 @@ pub enum NotJoined {
         /// The error of the last lookup.
         reason: String,
     },
+    /// Another process uses the id of this member, and no seed has sent its list.
+    #[error("another member has the same name or id: rename one of them")]
+    SameId,
     /// No seed has sent its list.
     #[error(
         "no seed of {seeds:?} has answered: check that one runs, that UDP is allowed, and that it \
