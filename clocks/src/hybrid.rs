@@ -88,7 +88,10 @@ pub enum TickError {
     /// The clock is further ahead of the wall clock than `max_lead`. Either the wall clock was set
     /// back, or it was wrong before. Peers would reject the stamps. Correct the wall clock. If it
     /// is right, make a new clock, and deal with the stored stamps that are ahead.
-    #[error("the clock is {lead:?} ahead of the wall clock, at most {limit:?} is allowed")]
+    #[error(
+        "the clock is {lead:?} ahead of the wall clock, at most {limit:?} is allowed: correct the \
+         wall clock, wait for it, or raise `max_lead`"
+    )]
     TooFarAhead {
         /// How far the clock is ahead.
         lead: Duration,

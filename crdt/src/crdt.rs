@@ -131,7 +131,7 @@ pub trait Crdt: Value {
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] if the file is corrupt or incomplete, or has another type of value. Start
+    /// [`DecodeError`] if the file is corrupt or incomplete, or does not decode as this type. Start
     /// with an empty value and a new id then, and merge another copy.
     fn load(id: ReplicaId, file: &[u8]) -> Result<Self, DecodeError>
     where

@@ -10,6 +10,7 @@ use std::error::Error;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 use std::{env, fs};
 
 use quorate_clocks::{
@@ -57,6 +58,8 @@ fn issue(folder: &Path, minutes_back: u64) -> Result<(), Box<dyn Error>> {
 
     let source = ManualSource::new(wall(minutes_back));
     let builder = HybridClock::builder(&source).ceiling(Restart::Jump);
+    // By default, the clock stops if it is a minute ahead of the wall clock.
+    let builder = builder.max_lead(Duration::from_secs(600));
     let clock = builder.recover(ceiling, Timestamp::MIN).build()?;
     let persist = |ceiling: Timestamp| -> Result<(), Box<dyn Error>> {
         ceilings.append(ceiling.to_be_bytes().to_vec())?.wait()?;

@@ -17,7 +17,7 @@ pub struct Assignment {
 
 impl Assignment {
     /// Makes an assignment in which no node holds any of the `partitions`. It is the input of the
-    /// first [`plan`](crate::plan).
+    /// first [`plan`](crate::plan()).
     #[must_use]
     pub fn empty(partitions: u32) -> Self {
         Self::new(0, (0..partitions).map(|_| PreferenceList::default()))

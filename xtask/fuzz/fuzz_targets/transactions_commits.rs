@@ -26,8 +26,8 @@ fuzz_target!(|input: &[u8]| {
 
     while let Ok([step, detail]) = input.try_get_u16().map(u16::to_be_bytes) {
         let node = NodeId(u64::from(detail & 1));
-        let (start, number) = (u64::from(detail >> 1 & 1) + 1, u64::from(detail >> 2 & 3));
-        let id = TransactionId { coordinator: node, start, number };
+        let (generation, number) = (u64::from(detail >> 1 & 1) + 1, u64::from(detail >> 2 & 3));
+        let id = TransactionId { coordinator: node, generation, number };
         let decision = if detail < 128 { Decision::Commit } else { Decision::Abort };
         let vote =
             [Vote::Yes("redo".into()), Vote::No, Vote::ReadOnly][usize::from(detail) % 3].clone();
