@@ -35,10 +35,10 @@ use crate::raft::{
 ///
 /// # Changing the members
 ///
-/// Start the new node with its own id, and with the name and the founders of the cluster. Then call
-/// [`Raft::change_membership`] with `Change::Add` at the leader, through [`with`](Self::with). A
-/// node whose storage is lost may also start again with an empty one: the leader [rebuilds
-/// it](crate::raft#forgotten-entries).
+/// Start a new node with a new id, the name of the cluster, and the original founders, which do not
+/// include it. Then pass `Change::Add` to [`Raft::change_membership`] at the leader, through
+/// [`with`](Self::with). Replace a node that has [lost its storage](crate::raft#forgotten-entries)
+/// in the same way, with `Change::Replace`.
 ///
 /// # Invariants
 ///
@@ -170,10 +170,10 @@ where
         async move {
             round_trip.map_err(WriteError::Unreadable)?;
             let (caller, answer) = oneshot::channel();
-            let proposed =
-                self.handle.with(|raft, machine, now| machine.propose(raft, now, data, caller));
-            let accepted = proposed?.await?;
-            accepted?;
+            let queued =
+                self.handle.with(|raft, machine, now| machine.propose(raft, now, data, caller))?;
+            let proposed = queued.await?;
+            proposed?;
             answer.await.map_err(|_| WriteError::Unknown)
         }
     }

@@ -460,8 +460,8 @@ impl Protocol for Raft {
             return;
         }
 
-        self.notice_amnesia(&body);
-        if self.must_stay_blank(&body) {
+        self.notice_amnesia(&body, is_later_term);
+        if self.is_too_early(&body) {
             self.stats.ignored_stale += 1;
             return;
         }

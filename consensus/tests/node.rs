@@ -25,6 +25,7 @@ struct Cluster {
     name: &'static str,
     members: Membership,
     seed: u64,
+    has_pre_vote: bool,
     nodes: [Option<Running>; 3],
 }
 
@@ -45,6 +46,7 @@ impl Cluster {
             name: "sums",
             members: Membership::of(IDS),
             seed: 0,
+            has_pre_vote: true,
             nodes: [None, None, None],
         }
     }
@@ -53,6 +55,7 @@ impl Cluster {
         let mut config = NodeConfig::new(self.name, id, IDS);
         config.founders = self.members.clone();
         config.seed = Some(self.seed + id.0);
+        config.raft.pre_vote = self.has_pre_vote;
         config.raft.snapshot_after_bytes = 400;
         config.raft.snapshot_chunk_bytes = 3;
         config.raft.trailing_entries = 0;

@@ -127,7 +127,11 @@ fn lose_the_majority(seed: u64, min_zones: usize) -> Result<usize, AnyError> {
     cluster.restart_all()?;
     let (&newest, raft) = cluster.nodes.iter().max_by_key(|(_, it)| last(it)).ok_or("no node")?;
     let term = cluster.nodes.values().map(|raft| raft.status().term).max().ok_or("no node")?;
-    let records = sole_voter(newest, raft.status().last_index, term);
+    let stored = cluster.records[&newest].iter().rev().find_map(|record| match record {
+        Record::HardState(state) => Some(*state),
+        _ => None,
+    });
+    let records = sole_voter(newest, raft.status().last_index, term, stored.ok_or("no state")?);
     cluster.records.entry(newest).or_default().extend(records);
     cluster.restart_all()?;
     cluster.wait(Duration::from_secs(3));
@@ -145,9 +149,10 @@ fn lose_the_majority(seed: u64, min_zones: usize) -> Result<usize, AnyError> {
 }
 
 /// The function of the manual.
-fn sole_voter(id: NodeId, last_index: Index, latest: Term) -> [Record; 2] {
+fn sole_voter(id: NodeId, last_index: Index, latest: Term, stored: HardState) -> [Record; 2] {
     let term = Term(latest.0 + 1_000_000);
-    let state = HardState { term, vote: Some(id), generation: term.0, is_log_lost: false };
+    let generation = stored.generation + 1_000_000;
+    let state = HardState { term, vote: Some(id), generation, is_log_lost: false };
     let payload = Payload::Membership(Membership::of([id]).into());
     let entry = Entry { index: last_index.next(), term, payload };
     [Record::HardState(state), Record::Entries(vec![entry])]

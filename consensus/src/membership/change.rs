@@ -90,7 +90,8 @@ pub enum ChangeError {
     #[error("the change would leave no member that can lead")]
     LastVoter,
     /// A new voter lacks too many entries. As a voter, it would reduce the number of failures that
-    /// the cluster tolerates. Add the node as a learner first, or wait.
+    /// the cluster tolerates. Add the node as a learner first, or wait. A node from `Raft::open`
+    /// also refuses a change after which every quorum needs a voter that it has not heard.
     #[error("the node {}", lacks(*lag))]
     NotCaughtUp {
         /// The number of missing entries, or [`u64::MAX`] if the node has not answered within an

@@ -1,8 +1,10 @@
 //! Keeps the frames and the storages of different clusters apart.
 //!
-//! A cluster is identified by the CRC-32 of its name and its founders, as a `Wire` tuple. Each
-//! frame ends with that number, in little-endian order. A storage is claimed with the CRC-32 of
-//! that number and the id of the node, cut to 31 bits.
+//! - The *cluster id* is the CRC-32 of the name and the founders, encoded as a `Wire` tuple. Each
+//!   frame ends with it, in little-endian order.
+//! - The *owner id* is the CRC-32 of the cluster id and the node id, both in little-endian order.
+//! It
+//!   marks a storage. It is halved, so that a generation with it still fits into an `i64`.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_core::{Closed, NodeId, Transport, Wire as _};

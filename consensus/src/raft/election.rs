@@ -75,7 +75,7 @@ impl Raft {
         }
 
         self.stats.campaigns += 1;
-        if !self.config.pre_vote && !self.config.paxos_elections {
+        if !self.config.pre_vote && !self.config.paxos_elections && !self.is_blank() {
             self.start_election(VoteKind::Vote);
             return;
         }

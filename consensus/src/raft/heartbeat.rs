@@ -21,7 +21,8 @@ impl Raft {
 
         self.known_committed = self.known_committed.max(commit_index);
         // Commit only as far as this log is known to match the leader's.
-        let matching = match_index.min(self.log.last_index()).max(self.received);
+        let believed = if self.distrusts_log() { Index::ZERO } else { match_index };
+        let matching = believed.min(self.log.last_index()).max(self.received);
         self.commit_to(commit_index.min(matching));
         self.freshness.handle_heartbeat(self.now, round, commit_index, (echo, confirmed));
 

@@ -134,6 +134,9 @@ impl Raft {
         if let Some(lag) = lagging.map(|node| self.lag_of(*node)).max() {
             return Err(ChangeError::NotCaughtUp { lag });
         }
+        if self.depends_on_unknown_nodes(&after) {
+            return Err(ChangeError::NotCaughtUp { lag: u64::MAX });
+        }
         Ok(self.append_membership(after))
     }
 

@@ -6,7 +6,7 @@ use thiserror::Error;
 use super::{Config, Raft, Record, Recovered, RestoreError};
 use crate::Membership;
 
-/// Why a node cannot start from its storage. Nothing was written.
+/// Why a node cannot start from its storage. The storage is left unchanged.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -94,7 +94,8 @@ impl Raft {
             return Ok(());
         }
 
-        // The first run may have crashed before its claim was durable, and so before any term.
+        // Adopt a storage only if it is new, or if its first run has crashed before its claim was
+        // durable. It then has no term, and must have the same founders.
         let is_unused = generation >> 32 == 0 && term.0 == 0 && self.membership() == members;
         if !is_unused {
             return Err(OpenError::OtherOwner);

@@ -13,8 +13,11 @@ impl Raft {
     pub(super) fn report_loss(&mut self, leader: NodeId, believed: Index) {
         let is_wrong = self.log.last_index() < believed;
         if self.may_lack_entries() && (self.rebuild_to.is_none() || is_wrong) {
-            let from = self.log.durable_index().next();
-            self.send(leader, Body::LogLost { from });
+            let mut intact = self.log.durable_index();
+            if self.distrusts_log() {
+                intact = intact.min(self.commit_index.max(self.received));
+            }
+            self.send(leader, Body::LogLost { from: intact.next() });
         }
     }
 

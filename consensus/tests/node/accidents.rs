@@ -1,6 +1,6 @@
 //! Nodes whose operator mixes up storages, clusters and settings.
 
-use quorate_consensus::raft::{Change, OpenError, Raft};
+use quorate_consensus::raft::{Change, ChangeError, OpenError, Raft};
 use quorate_core::{SplitMix64, WriteId};
 use tokio::time::timeout;
 
@@ -45,22 +45,23 @@ fn copy_of(store: &MemoryStore) -> MemoryStore {
 
 #[tokio::test(start_paused = true)]
 async fn an_emptied_node_does_not_elect_one_that_lacks_a_write() {
-    for start_delay in [0, 1_100].map(Duration::from_millis) {
-        empty_a_node_of_the_quorum(start_delay).await;
+    for seed in 0..6 {
+        empty_a_node_of_the_quorum(seed, true).await;
+        empty_a_node_of_the_quorum(seed, false).await;
     }
 }
 
-/// The `start_delay` of the lagging node decides which of both campaigns first.
-async fn empty_a_node_of_the_quorum(start_delay: Duration) {
+/// The `seed` decides which node campaigns first.
+async fn empty_a_node_of_the_quorum(seed: u64, has_pre_vote: bool) {
     let (mut cluster, stores, [leader, emptied, lagging]) = settled().await;
     cluster.kill(lagging).await;
     assert_eq!(cluster.node(leader).write(1).await, Ok(6));
     cluster.kill(leader).await;
     cluster.kill(emptied).await;
 
+    cluster.seed = seed;
+    cluster.has_pre_vote = has_pre_vote;
     cluster.start(emptied, MemoryStore::new());
-    cluster.seed += 10;
-    sleep(start_delay).await;
     cluster.start(lagging, stores[lagging.0 as usize].clone());
     assert!(timeout(LONG, cluster.node(lagging).leader()).await.is_err());
 
@@ -89,6 +90,64 @@ async fn the_leader_rebuilds_an_emptied_or_rolled_back_node_which_then_votes() {
         cluster.kill(leader).await;
         assert_eq!(cluster.node(cluster.leader().await).write(1).await, Ok(7));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_copy_does_not_apply_its_uncommitted_entries() {
+    let (mut cluster, stores, [deposed, second, third]) = settled().await;
+    cluster.kill(second).await;
+    cluster.kill(third).await;
+    assert_eq!(cluster.node(deposed).write(1000).await, Err(WriteError::Unknown));
+    cluster.kill(deposed).await;
+    let old = copy_of(&stores[deposed.0 as usize]);
+
+    for id in [second, third] {
+        cluster.start(id, stores[id.0 as usize].clone());
+    }
+    assert_eq!(cluster.node(cluster.leader().await).write(1).await, Ok(6));
+    cluster.start(deposed, stores[deposed.0 as usize].clone());
+    sleep(LONG).await;
+
+    cluster.kill(deposed).await;
+    cluster.start(deposed, old);
+    sleep(LONG).await;
+    assert_eq!(cluster.sum(deposed).await, 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_change_makes_a_founder_necessary_that_has_never_started() {
+    let mut cluster = Cluster::new();
+    for id in [NodeId(0), NodeId(1)] {
+        cluster.start(id, MemoryStore::new());
+    }
+    let leader = cluster.leader().await;
+    cluster.node(leader).write(5).await.unwrap();
+
+    let remove = |id| {
+        cluster.node(leader).with(move |raft, now| raft.change_membership(now, Change::Remove(id)))
+    };
+    let follower = NodeId(1 - leader.0);
+    assert!(matches!(remove(follower).await, Ok(Err(ChangeError::NotCaughtUp { .. }))));
+    assert!(matches!(remove(NodeId(2)).await, Ok(Ok(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_added_node_can_vote_as_soon_as_it_is_needed() {
+    let store = MemoryStore::new();
+    let mut cluster = Cluster { members: Membership::of([NodeId(0)]), ..Cluster::new() };
+    cluster.start(NodeId(0), store.clone());
+    cluster.start(NodeId(1), MemoryStore::new());
+    let founder = cluster.node(cluster.leader().await);
+    founder.write(5).await.unwrap();
+
+    let add = |raft: &mut Raft, now| raft.change_membership(now, Change::Add(NodeId(1)));
+    founder.with(add).await.unwrap().unwrap();
+    while !founder.with(|raft, _| raft.membership().is_voter(NodeId(1))).await.unwrap() {
+        sleep(Duration::from_millis(1)).await;
+    }
+    cluster.kill(NodeId(0)).await;
+    cluster.start(NodeId(0), store);
+    assert_eq!(cluster.node(cluster.leader().await).write(1).await, Ok(6));
 }
 
 #[tokio::test(start_paused = true)]
@@ -211,7 +270,7 @@ async fn no_write_is_lost_among_crashes_and_an_emptied_storage() {
         for _ in 0..60 {
             let id = NodeId(random.below(3));
             let slot = id.0 as usize;
-            // Two blank nodes would found the cluster again, which the manual lists as a limit.
+            // Empty logs can elect each other, which the manual lists as a limit.
             let have_entries = stores.iter().all(has_entries);
             cluster.seed = random.next_u64() >> 1;
 

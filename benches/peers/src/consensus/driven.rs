@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_consensus::raft::{
     Answer, Config, Delivery, Event, Query, Raft, ReadId, ReadPolicy, Record, Role,
 };
-use quorate_consensus::{LogId, Membership, NodeId, Outcome, Proposals};
+use quorate_consensus::{Membership, NodeId, Outcome, Proposals};
 use quorate_core::{Instant, Storage, StorageError, Timer as _, WriteId};
 use quorate_transport::{Application, Driver, Handle, Network, TokioTimer, drive};
 use tokio::sync::oneshot::{Receiver, Sender, channel};

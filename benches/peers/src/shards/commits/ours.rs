@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_consensus::groups::{self, Groups, OfReplica, ReplicaId};
 use quorate_consensus::raft::{Config, Delivery, Raft, Role};
-use quorate_consensus::{LogId, Membership, NodeId, Payload, Proposals};
+use quorate_consensus::{Membership, NodeId, Payload, Proposals};
 use quorate_core::{Instant, Timer as _};
 use quorate_raft_store::GroupStore;
 use quorate_transport::{Application, Driver, Handle, Network, TokioTimer, drive};
