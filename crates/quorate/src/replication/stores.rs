@@ -53,7 +53,9 @@ impl Stores {
         config.seed = runtime.simulated_random();
         let directory = || place.join("roles").create();
         let (register, _) = match RecordStore::open_marked(directory()?, config.clone()) {
-            Err(OpenError::SyncedRecordsLost { .. }) if accepts_loss => {
+            Err(OpenError::SyncedRecordsLost { .. } | OpenError::MissingSegment { .. })
+                if accepts_loss =>
+            {
                 RecordStore::open_ignoring_mark(directory()?, config)?
             }
             opened => opened?,
