@@ -158,7 +158,7 @@ fn contradicting_settings_are_an_error_that_names_both_values() {
         (builder().max_lead(ms(499)), "499ms"),
     ];
     for (builder, names) in refused {
-        let error: BuildError = builder.clone().state().expect_err("they exclude each other");
+        let error: BuildError = builder.state().expect_err("they exclude each other");
         assert!(error.to_string().contains(names), "{error}");
         assert!(HybridClock::builder(ManualSource::new(Wall(0))).max_ahead(ms(1)).build().is_err());
     }

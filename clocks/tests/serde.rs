@@ -46,7 +46,7 @@ fn a_versioned_store_keeps_its_json_and_its_bytes() {
     check(&store, r#"{"mark":"0.1","keys":[["k",[{"put":["0.2",7]},{"delete":"1.3"}]]]}"#);
 
     let stored = [1, 1, 1, b'k', 2, 0, 2, 7, 1, 0x83, 0x80, 4];
-    assert_eq!(postcard::to_stdvec(&store).expect("it can be serialized"), stored);
+    assert_eq!(postcard::to_vec(&store).expect("it can be serialized"), stored);
     assert_eq!(postcard::from_bytes::<VersionedStore<char, u8>>(&stored), Ok(store));
 }
 

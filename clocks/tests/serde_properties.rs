@@ -29,7 +29,7 @@ fn the_text_form_keeps_consecutive_timestamps_apart_and_reads_the_released_form(
     assert!(texts.contains("1800000000000.99"));
 
     assert_eq!(serde_json::from_value::<Times>(serde_json::json!(times.0)).unwrap(), times);
-    assert_eq!(postcard::to_stdvec(&times), postcard::to_stdvec(&times.0));
+    assert_eq!(postcard::to_vec(&times), postcard::to_vec(&times.0));
     assert_refused::<Times>("[1800000000000.1]", "a timestamp");
 }
 

@@ -31,7 +31,7 @@ impl Post {
 fn every_kind_of_copy_keeps_its_own_writes() {
     let mut original = Post::default();
     original.edit(0);
-    let bytes = postcard::to_stdvec(&original).unwrap();
+    let bytes = postcard::to_vec(&original).unwrap();
 
     // Each way is taken twice, as with a file that is restored twice.
     let mut copies: Vec<Post> = Vec::new();

@@ -108,7 +108,7 @@ fn reserve_port() -> io::Result<(SocketAddr, Option<TcpSocket>)> {
 /// Begins a call each millisecond. The body of a request is its number.
 async fn keep_calling(client: &Client, calls: &mut JoinSet<(u64, Outcome)>) {
     let mut ticks = interval(Duration::from_millis(1));
-    for number in 0_u64.. {
+    for number in 0..=u64::MAX {
         ticks.tick().await;
         let client = client.clone();
         let body = number.to_be_bytes().to_vec();

@@ -87,7 +87,6 @@ impl<N> HashRing<N> {
     }
 
     /// Returns the nodes, sorted by name.
-    #[must_use]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &N> {
         self.members.iter().map(|member| &member.node)
     }

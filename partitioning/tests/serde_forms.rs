@@ -104,7 +104,7 @@ fn the_binary_form_of_a_ring_of_names_never_changes() {
     let mut ring = HashRing::from_iter(["a".to_owned()]);
     ring.add_weighted("b".to_owned(), 2).unwrap();
     let stored = [2, 1, b'a', 1, 1, b'b', 2];
-    assert_eq!(postcard::to_stdvec(&ring).unwrap(), stored);
+    assert_eq!(postcard::to_vec(&ring).unwrap(), stored);
     assert_eq!(postcard::from_bytes::<HashRing<String>>(&stored).unwrap(), ring);
 }
 

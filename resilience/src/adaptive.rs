@@ -161,7 +161,7 @@ impl<L: Limit> AdaptiveLimiter<L> {
     fn admit(&self, now: Instant) -> Result<Ticket, Rejected> {
         let limit = self.limit.load(Ordering::Relaxed);
         let more = |count| (count < limit).then_some(count + 1);
-        let before = self.in_flight.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
+        let before = self.in_flight.try_update(Ordering::Relaxed, Ordering::Relaxed, more);
         let Ok(before) = before else {
             self.rejected.fetch_add(1, Ordering::Relaxed);
             return Err(Rejected::new(Reason::OverLimit, None));

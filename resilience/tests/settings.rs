@@ -130,7 +130,7 @@ fn round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T) {
 
 fn read_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T, is_valid: bool) {
     let json = serde_json::to_string(&value).expect("every value has a form");
-    let binary = postcard::to_stdvec(&value).expect("every value has a form");
+    let binary = postcard::to_vec(&value).expect("every value has a form");
 
     let expected = is_valid.then_some(value);
     assert_eq!(from_str(&json).ok(), expected, "{json}");

@@ -72,7 +72,7 @@ fn the_newest_record_of_each_key_stays_at_its_index() {
 fn a_tail_skips_compacted_records() {
     for see in [Visible::Durable, Visible::Written] {
         let disk = Disk::new();
-        let wal = open(disk.clone());
+        let wal = open(disk);
         fill(&wal, 20);
         let rest = |tail: &mut Tail<Disk>| -> Vec<u64> {
             let next = || tail.next_timeout(Duration::ZERO).expect("the disk works");
@@ -265,7 +265,7 @@ fn a_compacted_segment_can_be_truncated() {
 fn a_record_that_is_being_truncated_replaces_no_other() {
     for is_during in [false, true] {
         let disk = Disk::new();
-        let wal = open(disk.clone());
+        let wal = open(disk);
         fill(&wal, 20);
         let cut = || drop(wal.truncate_suffix(Index(16)).expect("the index is within the log"));
         if is_during {

@@ -130,7 +130,7 @@ fn a_torn_tail_does_not_reappear_after_a_failed_repair() {
             wal.sync().expect("there is room");
             wal.abandon();
             disk.crash_losing_unsynced();
-            let (wal, _) = Wal::open_on(disk, config.clone()).expect("a log opens after a crash");
+            let (wal, _) = Wal::open_on(disk, config).expect("a log opens after a crash");
             assert_eq!(read_all(&wal).len(), expect.len(), "closed {is_closed}, sync {nth}");
         }
     }
@@ -167,8 +167,7 @@ fn a_repair_on_a_full_disk_can_be_interrupted() {
                 disk.fail_no_more();
                 disk.crash(entropy + 100);
                 disk.clear_capacity();
-                let (wal, recovered) =
-                    Wal::open_on(disk.clone(), config.clone()).expect("the log opens");
+                let (wal, recovered) = Wal::open_on(disk.clone(), config).expect("the log opens");
                 assert!(
                     read_all(&wal).starts_with(&expect),
                     "{room} {changes} {entropy}: {recovered:?}\n{:?}",

@@ -86,7 +86,7 @@ fn a_damaged_payload_is_reported_and_restored_in_place() {
         damage(&copy, &name, offset + 24 + payload_bytes / 2);
         let (wal, recovered) = open(&copy);
         let [found] = recovered.damaged[..] else { panic!("{recovered:?}") };
-        assert_eq!((found.file(), found.offset, found.why), (name.clone(), offset, Why::Payload));
+        assert_eq!((found.file(), found.offset, found.why), (name, offset, Why::Payload));
         assert_eq!((found.index, recovered.lost.as_slice()), (Some(Index(index)), &[][..]));
         for (read, result) in read_each(&wal) {
             let expected = if read == index { Err(Why::Payload) } else { Ok(record(read)) };

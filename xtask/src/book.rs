@@ -33,7 +33,7 @@ pub fn serve(root: &Path, port: u16) -> Result<(), String> {
 ///
 /// If a tool is missing, or if the build or a test fails.
 pub fn check(root: &Path) -> Result<(), String> {
-    require("node", "install Node.js 20 or newer")?;
+    require("node", "install Node.js 26 or newer")?;
     require("npm", "install npm, which comes with Node.js")?;
     let chromium = find_chromium()?;
 
@@ -65,7 +65,7 @@ fn build(root: &Path, site: &Path) -> Result<(), String> {
     let target = platforms::target_directory(root)?;
     let mut cargo = platforms::cross_cargo(root, &target);
     cargo.args(["rustc", "--package=quorate-live", "--crate-type=cdylib", "--profile=book"]);
-    expect("the build for WebAssembly", cargo.args(["--target", WASM]))?;
+    expect("the build for WebAssembly", cargo.args([platforms::ANY_COMPILER, "--target", WASM]))?;
 
     expect("mdBook", Command::new("mdbook").arg("build").arg(root).arg("--dest-dir").arg(site))?;
 

@@ -30,10 +30,7 @@ pub fn run(root: &Path, all: bool) -> Result<(), String> {
         steps.extend(for_systems());
     }
     if all {
-        let oldest_rustc = env::var("OLDEST_RUSTC").map_err(
-            |_| "ci: set OLDEST_RUSTC to the oldest supported compiler, or run `.ci/run --all`",
-        )?;
-        steps.extend(before_a_release(&metadata, &oldest_rustc));
+        steps.extend(before_a_release());
     }
 
     let started = Instant::now();
@@ -103,7 +100,7 @@ fn have_systems_changed(root: &Path, base: Option<&str>) -> bool {
     shell::git(root, &diff).is_none_or(|files| !files.is_empty())
 }
 
-fn before_a_release(metadata: &Metadata, oldest_rustc: &str) -> Vec<Step> {
+fn before_a_release() -> Vec<Step> {
     let mut steps = vec![
         // The default members turn on no feature of `quorate`.
         Step::new("clippy --tests -- -D warnings"),
@@ -134,7 +131,6 @@ fn before_a_release(metadata: &Metadata, oldest_rustc: &str) -> Vec<Step> {
     steps.extend(MODELS.map(model));
     steps.extend([
         Step::new("hack check --workspace --ignore-private --each-feature"),
-        oldest_compiler(metadata, oldest_rustc),
         Step::new("deny check bans licenses sources"),
         // Last, because a package mirror is not enough: it fetches the database of RustSec.
         Step::new("deny check advisories"),
@@ -237,15 +233,6 @@ fn model(package: &str) -> Step {
     Step::new(format!("test -p {package} --release --test loom")).with("RUSTFLAGS", "--cfg loom")
 }
 
-/// Checks the libraries with the oldest supported compiler, unless they state a newer one.
-fn oldest_compiler(metadata: &Metadata, rustc: &str) -> Step {
-    let versions = metadata.published().filter_map(|it| it.rust_version.as_deref());
-    let oldest = versions.min().unwrap_or_default();
-    let packages = metadata.published().filter(|it| it.rust_version.as_deref() == Some(oldest));
-    let packages: String = packages.map(|it| format!(" -p {}", it.name)).collect();
-    Step::new(format!("check --lib --bins --all-features{packages}")).with("RUSTC", rustc)
-}
-
 /// Cargo locks the target directory while it builds, but not while it runs tests. In this time, a
 /// step with nothing to build gets past the lock. A slower one merely waits for the background.
 const HEAD_START: Duration = Duration::from_secs(10);
@@ -304,9 +291,7 @@ mod tests {
         let lines: Vec<String> = before_a_merge().iter().map(Step::line).collect();
         assert!(lines.iter().any(|line| line == "cargo test --workspace"), "{lines:?}");
 
-        let metadata = Metadata::read(root()).expect("cargo runs");
-        let lines: Vec<String> =
-            before_a_release(&metadata, "rustc").iter().map(Step::line).collect();
+        let lines: Vec<String> = before_a_release().iter().map(Step::line).collect();
         assert!(lines.iter().any(|line| line.starts_with("cargo run --release --example kv")));
     }
 
@@ -325,23 +310,6 @@ mod tests {
         let has_model = |it: &&Package| it.folder().join("tests/loom.rs").is_file();
         let found = metadata.published().filter(has_model).map(|it| it.name.as_str());
         assert_eq!(BTreeSet::from_iter(found), BTreeSet::from(MODELS));
-    }
-
-    #[test]
-    fn the_oldest_compiler_checks_the_published_crates_that_support_it() {
-        let package = |name: &str, version: &str, publish| Package {
-            name: name.into(),
-            rust_version: Some(version.into()),
-            publish,
-            ..Package::default()
-        };
-        let packages = vec![
-            package("newer", "1.94", None),
-            package("old", "1.88", None),
-            package("private", "1.88", Some(Vec::new())),
-        ];
-        let step = oldest_compiler(&Metadata { packages, target_directory: "/t".into() }, "/r");
-        assert_eq!(step.line(), r#"RUSTC="/r" cargo check --lib --bins --all-features -p old"#);
     }
 
     #[test]

@@ -23,8 +23,6 @@ pub struct Package {
     pub name: String,
     /// The path of the manifest.
     pub manifest_path: PathBuf,
-    /// The oldest supported compiler.
-    pub rust_version: Option<String>,
     /// The features, and what each of them enables.
     pub features: BTreeMap<String, Vec<String>>,
     /// The registries that it may be published to. Empty if it is private.
@@ -107,12 +105,12 @@ mod tests {
     #[test]
     fn published_packages_are_recognized() {
         let json = br#"{"target_directory": "/t", "packages": [
-            {"name": "quorate-wal", "manifest_path": "/w/wal/Cargo.toml", "rust_version": "1.88",
+            {"name": "quorate-wal", "manifest_path": "/w/wal/Cargo.toml",
              "features": {}, "publish": null,
              "targets": [{"name": "own", "kind": ["example"], "src_path": "/w/wal/own.rs"}],
              "dependencies": [{"name": "bytes", "kind": null}, {"name": "a", "kind": "dev"}]},
             {"name": "quorate-examples", "manifest_path": "/w/examples/Cargo.toml",
-             "rust_version": null, "features": {}, "publish": [], "targets": [],
+             "features": {}, "publish": [], "targets": [],
              "dependencies": []}]}"#;
         let metadata = Metadata::parse(json).expect("it is what cargo prints");
         let published: Vec<_> = metadata.published().collect();

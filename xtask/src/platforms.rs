@@ -18,7 +18,7 @@ use crate::shell;
 /// If some code does not compile, or if a target is not installed.
 pub fn run(root: &Path) -> Result<(), String> {
     let mut check = cross_cargo(root, &target_directory(root)?);
-    check.args(["check", "--workspace", "--all-targets", "--keep-going"]);
+    check.args(["check", "--workspace", "--all-targets", "--keep-going", ANY_COMPILER]);
     for target in TARGETS {
         check.args(["--target", target]);
     }
@@ -42,7 +42,9 @@ pub fn run_wasm(root: &Path) -> Result<(), String> {
 
     for features in ["", "js,serde"] {
         let mut build = cargo();
-        build.args(["build", "--target", WASM, "--features", features]).args(&packages);
+        build
+            .args(["build", ANY_COMPILER, "--target", WASM, "--features", features])
+            .args(&packages);
         expect("the build for WebAssembly", &mut build)?;
     }
 
@@ -53,7 +55,7 @@ pub fn run_wasm(root: &Path) -> Result<(), String> {
         return Err("a crate depends on wasm-bindgen without its feature `js`".into());
     }
 
-    let package = ["--locked", "--manifest-path", "xtask/wasm/Cargo.toml"];
+    let package = ["--locked", ANY_COMPILER, "--manifest-path", "xtask/wasm/Cargo.toml"];
     expect("the module", cargo().args(["build", "--lib", "--target", WASM]).args(package))?;
     let module = target.join(WASM).join("debug/quorate_wasm.wasm");
     expect("the run under Node.js", cargo().arg("run").args(package).arg(module))
@@ -101,3 +103,6 @@ pub(crate) fn expect(name: &str, command: &mut Command) -> Result<(), String> {
 /// `.ci/run` installs these.
 const TARGETS: [&str; 2] = ["x86_64-pc-windows-msvc", "aarch64-apple-darwin"];
 pub(crate) const WASM: &str = "wasm32-unknown-unknown";
+
+/// The compiler of `CROSS_TOOLCHAIN` may be older than `rust-version`.
+pub(crate) const ANY_COMPILER: &str = "--ignore-rust-version";

@@ -3,8 +3,7 @@
 //! - The *cluster id* is the CRC-32 of the name and the founders, encoded as a `Wire` tuple. Each
 //!   frame ends with it, in little-endian order.
 //! - The *owner id* is the CRC-32 of the cluster id and the node id, both in little-endian order.
-//! It
-//!   marks a storage. It is halved, so that a generation with it still fits into an `i64`.
+//!   It marks a storage. It is halved, so that a generation with it still fits into an `i64`.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_core::{Closed, NodeId, Transport, Wire as _};

@@ -108,7 +108,6 @@ impl StoredLog {
     }
 
     /// Returns the entries, oldest first.
-    #[must_use]
     pub fn entries(&self) -> impl ExactSizeIterator<Item = &Entry> {
         self.entries.iter()
     }

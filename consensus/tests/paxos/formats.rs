@@ -41,9 +41,9 @@ fn messages_have_their_stored_bytes() {
         ("01 09 0400", BALLOTS, "Refused promised=258.n3 accepted=7.n2"),
     ];
     for (header, acceptor, text) in rows {
-        let stored = bytes(&format!("{header} {acceptor} 0102000000000000"));
+        let mut stored = bytes(&format!("{header} {acceptor} 0102000000000000"));
         check::<Message>(&stored, text);
-        let message = Message::decode(&mut stored.clone()).unwrap();
+        let message = Message::decode(&mut stored).unwrap();
         assert!(format!("{message:?}").contains("number: 513,"), "{message:?}");
     }
 }

@@ -121,7 +121,7 @@ async fn a_backup_under_load_restores_all_parts_with_constant_money() {
 
     let acknowledged = AtomicU64::new(0);
     let writes = async {
-        for number in 1.. {
+        for number in 1..=u64::MAX {
             write(&services, number).await;
             acknowledged.store(number, Ordering::Relaxed);
         }

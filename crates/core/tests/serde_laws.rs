@@ -17,7 +17,7 @@ where
 {
     assert_round_trips(value);
     let json = serde_json::to_value(value).expect("it has round-tripped");
-    let bytes = postcard::to_stdvec(value).expect("it has round-tripped");
+    let bytes = postcard::to_vec(value).expect("it has round-tripped");
     let mut random = SplitMix64::new(seed);
 
     let cut = position(bytes.len(), &mut random);
@@ -49,7 +49,7 @@ fn assert_round_trips<T: Debug + DeserializeOwned + PartialEq + Serialize>(value
     let json = serde_json::to_string(value).expect("JSON can hold it");
     assert_eq!(serde_json::from_str::<T>(&json).expect(&json), *value);
 
-    let bytes = postcard::to_stdvec(value).expect("postcard can hold it");
+    let bytes = postcard::to_vec(value).expect("postcard can hold it");
     assert_eq!(postcard::from_bytes::<T>(&bytes).expect(&json), *value);
 }
 

@@ -23,7 +23,7 @@ fn restore(world: &World, id: u64, file: &[u8]) -> Result<(), AdminError> {
 
 /// Writes notes, and sends each to the peers once it is durable.
 async fn keep_writing(world: &World, id: u64, notes: &Node) {
-    for number in 0.. {
+    for number in 0..=u64::MAX {
         let note = format!("{id}:{number}");
         add(notes, &note).await.unwrap();
         for peer in (1..=3).filter(|peer| *peer != id) {

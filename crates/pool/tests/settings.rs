@@ -39,7 +39,7 @@ proptest! {
         config.breaker.failure_percent = percent;
 
         let json: Config = serde_json::from_str(&serde_json::to_string(&config)?)?;
-        let binary: Config = postcard::from_bytes(&postcard::to_stdvec(&config)?)?;
+        let binary: Config = postcard::from_bytes(&postcard::to_vec(&config)?)?;
         prop_assert_eq!(format!("{json:?}"), format!("{config:?}"));
         prop_assert_eq!(format!("{binary:?}"), format!("{config:?}"));
     }
@@ -49,6 +49,6 @@ proptest! {
         let mut stats = Stats::default();
         stats.calls = calls;
         prop_assert_eq!(stats, serde_json::from_str(&serde_json::to_string(&stats)?)?);
-        prop_assert_eq!(stats, postcard::from_bytes(&postcard::to_stdvec(&stats)?)?);
+        prop_assert_eq!(stats, postcard::from_bytes(&postcard::to_vec(&stats)?)?);
     }
 }

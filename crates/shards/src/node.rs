@@ -162,7 +162,7 @@ impl Node {
         // One batch may exceed the limit, which would otherwise refuse it forever.
         let add = |open: usize| (open < self.setup.config.max_requests).then_some(open + count);
         self.open
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .map_err(|_| ClientError::Full)?;
         self.handle.with(open).map(drop).map_err(|_| ClientError::Full)
     }

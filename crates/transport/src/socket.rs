@@ -356,11 +356,10 @@ impl Socket {
 
     /// Returns whether the connection uses TLS.
     pub(crate) const fn is_encrypted(&self) -> bool {
-        #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
-        if self.tls.is_some() {
-            return true;
+        cfg_select! {
+            any(feature = "tls", feature = "rustls-0_23-no-provider") => self.tls.is_some(),
+            _ => false,
         }
-        false
     }
 
     /// Returns whether the next write is a ping.

@@ -4,15 +4,14 @@
 pub(super) fn hash(key: &[u8]) -> i64 {
     let mut one = 0_u64;
     let mut two = 0_u64;
-    let mut blocks = key.chunks_exact(16);
-    for block in &mut blocks {
+    let (blocks, tail) = key.as_chunks::<16>();
+    for block in blocks {
         let (first, second) = block.split_at(8);
         one = (one ^ first_lane(word(first))).rotate_left(27).wrapping_add(two);
         one = one.wrapping_mul(5).wrapping_add(0x52dc_e729);
         two = (two ^ second_lane(word(second))).rotate_left(31).wrapping_add(one);
         two = two.wrapping_mul(5).wrapping_add(0x3849_5ab5);
     }
-    let tail = blocks.remainder();
     let (first, second) = tail.split_at(tail.len().min(8));
     let length = u64::try_from(key.len()).expect("a length fits 64 bits");
     one ^= first_lane(signed_word(first)) ^ length;

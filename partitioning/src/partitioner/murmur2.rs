@@ -2,15 +2,15 @@
 
 pub(super) fn hash(key: &[u8]) -> u32 {
     let length = u32::try_from(key.len() & 0xffff_ffff).expect("it was cut to 32 bits");
-    let mut blocks = key.chunks_exact(4);
+    let (blocks, tail) = key.as_chunks::<4>();
     let mut hash = SEED ^ length;
-    for block in &mut blocks {
+    for block in blocks {
         let mixed = word(block).wrapping_mul(FACTOR);
         let mixed = (mixed ^ (mixed >> 24)).wrapping_mul(FACTOR);
         hash = hash.wrapping_mul(FACTOR) ^ mixed;
     }
-    if !blocks.remainder().is_empty() {
-        hash = (hash ^ word(blocks.remainder())).wrapping_mul(FACTOR);
+    if !tail.is_empty() {
+        hash = (hash ^ word(tail)).wrapping_mul(FACTOR);
     }
     hash = (hash ^ (hash >> 13)).wrapping_mul(FACTOR);
     hash ^ (hash >> 15)

@@ -166,7 +166,7 @@ impl<K: Hash + ?Sized> Keyed<K> {
     fn make_room(&self, now: u64) -> Result<(), KeyedError> {
         let relaxed = Ordering::Relaxed;
         let more = |count| (count < self.max_keys).then_some(count + 1);
-        if self.count.fetch_update(relaxed, relaxed, more).is_ok() {
+        if self.count.try_update(relaxed, relaxed, more).is_ok() {
             return Ok(());
         }
         if now < self.full_until.load(relaxed) {

@@ -104,7 +104,7 @@ impl SlidingWindow {
     fn take(&self, cells: u32) -> Result<(), u64> {
         let allowed = self.allowed.load(Ordering::Relaxed);
         let add = |taken: u64| Some(taken + u64::from(cells)).filter(|next| *next <= allowed);
-        match self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) {
+        match self.taken.try_update(Ordering::Relaxed, Ordering::Relaxed, add) {
             Ok(_) => Ok(()),
             Err(taken) => Err(taken + u64::from(cells)),
         }

@@ -79,7 +79,7 @@ proptest! {
                 None => (client, epoch, (last.2 + last.3) % (1 << 31), count),
             };
             let expected = model_offer(&history, batch);
-            prop_assert_eq!(sessions.offer(batch.0, batch.1, batch.2, batch.3), expected.clone());
+            prop_assert_eq!(&sessions.offer(batch.0, batch.1, batch.2, batch.3), &expected);
             if expected == Offer::Execute {
                 let answer = format!("{}+{}", batch.2, batch.3);
                 prop_assert!(sessions.answer(client, answer));
@@ -113,7 +113,7 @@ proptest! {
                     Some(_) => Some(Begin::InFlight),
                     None => (model.len() < 4 && bytes < 12).then_some(Begin::Execute),
                 };
-                prop_assert_eq!(receiver.begin(now, [key], fingerprint).ok(), expected.clone());
+                prop_assert_eq!(&receiver.begin(now, [key], fingerprint).ok(), &expected);
                 if expected == Some(Begin::Execute) {
                     model.insert(key, (fingerprint, None));
                 }

@@ -35,7 +35,8 @@ impl Mark {
             let is_known = copy.starts_with(MAGIC) && u32_at(copy, ZEROS_AT) == 0;
             is_known && crc(0, &copy[..CRC_AT]) == u32_at(copy, CRC_AT)
         };
-        let copy = bytes.chunks_exact(FILE_BYTES / 2).find(is_intact)?;
+        let (copies, _) = bytes.as_chunks::<{ FILE_BYTES / 2 }>();
+        let copy = copies.iter().map(|copy| &copy[..]).find(is_intact)?;
         Some(Self { log_id: u64_at(copy, 8), next_index: Index(u64_at(copy, 16)) })
     }
 }

@@ -90,10 +90,11 @@ impl Footer {
         let run_count = to_usize(u32_at(fixed, 32));
         let heads = bytes[FIXED_BYTES..].get(..run_count.saturating_mul(RUN_BYTES));
         let heads = heads.ok_or(Why::Footer)?;
-        let mut samples = bytes[FIXED_BYTES + heads.len()..].chunks_exact(4);
+        let (samples, rest) = bytes[FIXED_BYTES + heads.len()..].as_chunks::<4>();
+        let mut samples = samples.iter();
         let mut runs = Vec::new();
         let mut previous_end = 0;
-        for head in heads.chunks_exact(RUN_BYTES) {
+        for head in heads.as_chunks::<RUN_BYTES>().0 {
             let first = u64_at(head, 0);
             let count = u32_at(head, 8);
             let sample_count = u32_at(head, 12);
@@ -109,7 +110,7 @@ impl Footer {
             previous_end = first + u64::from(count);
             runs.push(Run { first, count, samples: taken });
         }
-        let is_whole = samples.next().is_none() && samples.remainder().is_empty();
+        let is_whole = samples.next().is_none() && rest.is_empty();
         if !is_whole || u32_at(fixed, 36) != STRIDE {
             return Err(Why::Footer);
         }

@@ -256,7 +256,7 @@ impl Findings {
         if content.next_index < index
             && let Some(damage) = cause
         {
-            let due = Some(Index(content.next_index)).filter(|_| !content.has_gaps);
+            let due = (!content.has_gaps).then_some(Index(content.next_index));
             let damage = Damage { index: due, ..damage };
             self.gaps.push((content.next_index..index, damage));
             self.damaged.extend(pending.map(|_| damage));

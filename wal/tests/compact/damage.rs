@@ -93,7 +93,7 @@ fn any_flipped_bit_of_a_compacted_log_is_reported_or_harmless() {
             // If sealed segments are not read at opening, each read returns the right record or an
             // error.
             config.verify_sealed = false;
-            let Ok((wal, _)) = Wal::open_on(copy.fork(), config.clone()) else { continue };
+            let Ok((wal, _)) = Wal::open_on(copy.fork(), config) else { continue };
             for index in 1..wal.next_index().0 {
                 match wal.read(Index(index)) {
                     Ok(found) => assert_eq!(found.as_ref(), all.get(&index), "{name} bit {bit}"),

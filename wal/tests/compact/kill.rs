@@ -32,7 +32,7 @@ fn a_kill_during_a_compaction_and_a_power_cut_while_opening_lose_nothing() {
                 }
                 disk.fail_no_more();
                 disk.crash(entropy);
-                let opened = Wal::open_on(disk.clone(), config());
+                let opened = Wal::open_on(disk, config());
                 let (wal, recovered) =
                     opened.unwrap_or_else(|it| panic!("{killed_after} {cut_after}: {it:?}"));
                 assert!(recovered.damaged.is_empty(), "{recovered:?}");

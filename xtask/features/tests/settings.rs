@@ -220,14 +220,11 @@ fn check<T: Debug + DeserializeOwned + Serialize>(mut required: Value, defaults:
 
     let accept = |config: T| {
         assert_same(&from_json(&json!(config)).unwrap(), &config);
-        assert_same(
-            &postcard::from_bytes(&postcard::to_stdvec(&config).unwrap()).unwrap(),
-            &config,
-        );
+        assert_same(&postcard::from_bytes(&postcard::to_vec(&config).unwrap()).unwrap(), &config);
         start(config);
     };
     let table = json!(defaults);
-    let bytes = postcard::to_stdvec(&defaults).unwrap();
+    let bytes = postcard::to_vec(&defaults).unwrap();
     accept(defaults);
 
     for_changes(&table, &bytes, &|table, bytes| {

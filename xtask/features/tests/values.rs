@@ -138,6 +138,6 @@ where
 fn round_trip<T: Debug + DeserializeOwned + PartialEq + Serialize>(value: &T) {
     let text = serde_json::to_string(value).unwrap();
     assert_eq!(serde_json::from_str::<T>(&text).unwrap(), *value);
-    let bytes = postcard::to_stdvec(value).unwrap();
+    let bytes = postcard::to_vec(value).unwrap();
     assert_eq!(postcard::from_bytes::<T>(&bytes).unwrap(), *value);
 }

@@ -29,7 +29,7 @@ fuzz_target!(|input: &[u8]| {
         5 => check::<(i16, u32, char, i64)>(input),
         6 => check_decoder::<Vec<bool>>(input, COLLECTION_FACTOR),
         7 => check_decoder::<BTreeSet<u32>>(input, COLLECTION_FACTOR),
-        8 => check_decoder::<BTreeMap<u16, [bool; 2]>>(input, COLLECTION_FACTOR),
+        8 => check_decoder::<BTreeMap<u16, [u8; 2]>>(input, COLLECTION_FACTOR),
         _ => check::<Infallible>(input),
     }
 });

@@ -49,6 +49,7 @@ fn config(input: &mut Unstructured<'_>) -> Result<Config> {
         open_for_max: open_for + nanos(input, 0..=200)?,
         jitter_percent: 0,
         seed: 0,
+        ..Config::default()
     })
 }
 

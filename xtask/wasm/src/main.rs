@@ -17,7 +17,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .arg(bindings.join("quorate_wasm.js"))
         .arg(quorate_wasm::digests())
         .status()
-        .map_err(|error| format!("cannot start `node`, of Node.js 20 or newer: {error}"))?;
+        .map_err(|error| format!("cannot start `node`, of Node.js 26 or newer: {error}"))?;
     if !status.success() {
         return Err("a check under Node.js has failed".into());
     }

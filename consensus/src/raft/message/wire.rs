@@ -164,7 +164,7 @@ impl Body {
                 if second && index != Index::ZERO {
                     return Err(DecodeError::OutOfRange { field: "index", found: index.0 });
                 }
-                Self::ReadReply { request, index: Some(index).filter(|_| !second) }
+                Self::ReadReply { request, index: (!second).then_some(index) }
             }
             TIMEOUT_NOW => Self::TimeoutNow,
             LOG_LOST => Self::LogLost { from: take_index(input)? },

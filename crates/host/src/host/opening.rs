@@ -56,13 +56,11 @@ enum Stored {
 #[doc(hidden)]
 impl Host {
     /// Waits up to a second for the peers that have not been asked since the start.
-    #[must_use]
     pub fn hear_from_peers(&self) -> BoxFuture<'_, ()> {
         self.shared.first_survey().boxed()
     }
 
     /// Prepares the part `name`. A part that has ended can be opened again.
-    #[must_use]
     pub fn open_part<'a>(
         &'a self,
         name: &'a str,

@@ -185,7 +185,6 @@ impl<K: Clone + Ord, V: Clone> Leases<K, V> {
     }
 
     /// Returns the ids and values of all leases, in the order of their ids.
-    #[must_use]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&K, &V)> {
         self.leases.iter().map(|(id, lease)| (id, &lease.value))
     }

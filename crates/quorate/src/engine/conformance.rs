@@ -57,14 +57,14 @@ fn the_headers_of_snapshots_keep_their_bytes() {
         (second, &format!("02 {RECOVERED} ac02 01 4 0162 01 2 01 0161")),
     ];
     for (header, rest) in cases {
-        let stored = Bytes::from([&b"quorate"[..], &from_hex(rest)].concat());
+        let mut stored = Bytes::from([&b"quorate"[..], &from_hex(rest)].concat());
         // Version 1 is only read.
         if header.label.identity.is_random() {
             let mut out = BytesMut::new();
             header.encode(&mut out);
             assert_eq!(out, stored);
         }
-        assert_eq!(Header::decode(&mut stored.clone()), Ok(Some(header)));
+        assert_eq!(Header::decode(&mut stored), Ok(Some(header)));
     }
 }
 

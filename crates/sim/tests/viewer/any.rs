@@ -69,7 +69,7 @@ pub(crate) fn recording(events: usize) -> impl Strategy<Value = Recording> {
     let at = prop_oneof![8 => 0..40_u64, 1 => any::<u64>()];
     let event = (at, 0..7_u64, kind()).prop_map(|(at, node, kind)| {
         let is_of_the_world = matches!(kind, Kind::Fault { .. } | Kind::Violation { .. });
-        Event::new(at, Some(node).filter(|_| !is_of_the_world), kind)
+        Event::new(at, (!is_of_the_world).then_some(node), kind)
     });
     let nodes = prop::collection::vec((0..6_u64, text()), 0..5);
     let events = prop::collection::vec(event, 0..events);

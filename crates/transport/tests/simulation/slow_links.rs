@@ -216,7 +216,7 @@ fn slowest_links() -> Vec<Link> {
         {
             let authority = crate::tls::Authority::new();
             let tls = Some(["10.0.0.1", "10.0.0.2"].map(|host| authority.issue(host)));
-            links.push(Link { tls, ..link.clone() });
+            links.push(Link { tls, ..link });
         }
         links.push(link);
     }

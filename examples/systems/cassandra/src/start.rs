@@ -18,7 +18,6 @@ use crate::ring::NODES_MAX;
 use crate::{Arguments, demo, tool};
 
 /// Runs the program until it is interrupted, or a node fails.
-#[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     quorate_systems::run(&arguments.common, demo::run, async |mut interrupt| {
         let Some(tool) = &arguments.tool else { return serve(arguments, interrupt).await };

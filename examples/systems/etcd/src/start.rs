@@ -20,7 +20,6 @@ use crate::member::{Member, PART, Settings};
 use crate::{Arguments, demo, wire};
 
 /// Runs the program with the arguments of this process, until it is interrupted or a member fails.
-#[must_use]
 pub fn run() -> ExitCode {
     let arguments = match Arguments::read() {
         Ok(arguments) => arguments,

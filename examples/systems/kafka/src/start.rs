@@ -10,7 +10,6 @@ use crate::broker::{CATALOG, Starting, recover};
 use crate::{Arguments, admin, demo};
 
 /// Runs the program until it is interrupted, or a broker fails.
-#[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     quorate_systems::run(&arguments.common, demo::run, async |it| serve(arguments, it).await)
 }

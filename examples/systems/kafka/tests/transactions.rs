@@ -291,7 +291,10 @@ async fn the_offset_of_an_old_generation_is_refused() {
     ];
     for (offset, member, generation, code) in cases {
         let request = producer.attaching(offset).with_member_id(member);
-        assert_eq!(producer.attach(&kafka, &request.with_generation_id(generation)).await, code);
+        assert_eq!(
+            producer.attach(&kafka, &request.with_generation_id_or_member_epoch(generation)).await,
+            code
+        );
     }
 
     producer.finish(&kafka, COMMIT).await;

@@ -13,7 +13,6 @@ use crate::console::{self, Console, Options};
 use crate::{demo, process, proxy};
 
 /// Runs the program until it ends or is interrupted.
-#[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     // The shop has more processes than a machine has cores, so each one takes a single thread.
     run_on(1, async |mut interrupt| {

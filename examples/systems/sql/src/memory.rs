@@ -44,7 +44,7 @@ impl Reservation {
         }
         let Memory { used_bytes, max_bytes } = &self.memory;
         let update = |used: usize| Some(used - self.bytes + bytes).filter(|it| it <= max_bytes);
-        if used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update).is_err() {
+        if used_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, update).is_err() {
             return Err(Code::OutOfMemory.error(format!(
                 "out of memory: the clients of this node may hold {} MiB together; try later, or \
                  raise --max-memory-mib",

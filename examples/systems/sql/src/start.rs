@@ -19,7 +19,6 @@ use crate::node::{Node, remove_dropped_tables, report_readiness, wait_until_usab
 use crate::{Arguments, demo, session};
 
 /// Runs the program until it is interrupted, or a node fails.
-#[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     quorate_systems::run(&arguments.common, demo::run, async |it| serve(arguments, it).await)
 }

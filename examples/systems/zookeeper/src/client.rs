@@ -94,7 +94,6 @@ impl Client {
     }
 
     /// Sends one request, and returns its response.
-    #[expect(single_use_lifetimes, reason = "`impl Trait` needs a named lifetime")]
     pub async fn call<'a>(&mut self, request: impl Into<Request<'a>>) -> io::Result<Response> {
         self.send(&[request.into()]).await?;
         self.receive().await

@@ -19,7 +19,6 @@ use crate::sessions_part::SessionsPart;
 use crate::{Arguments, demo, socket};
 
 /// Runs the program until it is interrupted, or a member fails.
-#[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     quorate_systems::run(&arguments.common, demo::run, async |it| serve(arguments, it).await)
 }

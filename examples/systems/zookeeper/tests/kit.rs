@@ -64,7 +64,6 @@ pub(crate) async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Option<T>) -
     timeout(Duration::from_secs(60), repeated).await.unwrap()
 }
 
-#[expect(single_use_lifetimes, reason = "`impl Trait` needs a named lifetime")]
 pub(crate) trait Calls {
     /// Returns the response to a request that must succeed.
     async fn ok<'a>(&mut self, request: impl Into<Request<'a>>) -> Response;
@@ -76,7 +75,6 @@ pub(crate) trait Calls {
     async fn take_events(&mut self) -> Vec<String>;
 }
 
-#[expect(single_use_lifetimes, reason = "`impl Trait` needs a named lifetime")]
 impl Calls for Client {
     async fn ok<'a>(&mut self, request: impl Into<Request<'a>>) -> Response {
         let request = request.into();

@@ -81,7 +81,6 @@ async fn connect(target: Target<'_>) -> Result<Client, Failure> {
 }
 
 /// Returns the response to a request that must succeed. A repeated creation counts as a success.
-#[expect(single_use_lifetimes, reason = "`impl Trait` needs a named lifetime")]
 async fn call<'a>(
     client: &mut Client,
     request: impl Into<Request<'a>>,

@@ -101,7 +101,8 @@ async fn a_failed_multi_raises_no_counter_and_fires_no_watch() {
         delete("/p"),
     ];
     let response = client.ok(Write::Multi(parts.clone())).await;
-    let errors: Vec<_> = response.body.chunks_exact(13).map(|it| Reader(&it[9..]).i32()).collect();
+    let errors: Vec<_> =
+        response.body.as_chunks::<13>().0.iter().map(|it| Reader(&it[9..]).i32()).collect();
     assert_eq!(errors, [0, 0, -103, -2].map(Ok));
     assert_eq!(client.ok(exists("/p", false)).await.stat(), before);
     assert_eq!(client.take_events().await, [""; 0]);

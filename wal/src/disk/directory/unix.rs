@@ -5,9 +5,6 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::retry_on_intr;
-
 pub(super) fn open_folder(path: &Path) -> io::Result<File> {
     File::open(path)
 }
@@ -16,14 +13,14 @@ pub(super) fn open_folder(path: &Path) -> io::Result<File> {
 /// process exclude each other. Locks of `fcntl` belong to the process.
 pub(super) fn lock(options: &OpenOptions, path: &Path) -> io::Result<File> {
     let file = options.open(path)?;
-    flock(&file, FlockOperation::NonBlockingLockExclusive)?;
+    file.try_lock()?;
     Ok(file)
 }
 
 /// Releases the lock, even if a child process has a copy of the descriptor.
 pub(super) fn unlock(file: &File) {
     // If this fails, the lock ends when the last descriptor is closed.
-    _ = retry_on_intr(|| flock(file, FlockOperation::Unlock));
+    _ = file.unlock();
 }
 
 pub(super) fn free_bytes(folder: &File) -> Option<u64> {

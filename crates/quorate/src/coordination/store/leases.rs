@@ -28,7 +28,6 @@ pub(crate) struct Ticket {
 
 impl Store {
     /// Returns the ids of all leases, in ascending order.
-    #[must_use]
     pub fn leases(&self) -> impl ExactSizeIterator<Item = LeaseId> {
         self.leases.iter().map(|(id, _)| *id)
     }

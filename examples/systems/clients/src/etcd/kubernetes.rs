@@ -163,7 +163,6 @@ impl PodWatch {
 }
 
 /// Returns the sorted names of objects.
-#[expect(single_use_lifetimes, reason = "stable Rust needs the name in `impl Trait`")]
 fn names<'a>(objects: impl IntoIterator<Item = &'a Value>) -> Vec<String> {
     let names = objects.into_iter().filter_map(|object| object["metadata"]["name"].as_str());
     let mut names: Vec<_> = names.map(str::to_owned).collect();

@@ -147,7 +147,11 @@ pub(super) async fn commit_offsets(
 
     let producer = producer(request.producer_id, request.producer_epoch);
     let sender = Sender { broker, receipts, name: &request.transactional_id, producer };
-    let caller = caller(&request.member_id, request.group_instance_id, request.generation_id);
+    let caller = caller(
+        &request.member_id,
+        request.group_instance_id,
+        request.generation_id_or_member_epoch,
+    );
     let commit = Commit { group: request.group_id.to_string(), caller, offsets, at: wall_millis() };
     let mut outcome = check_group_name(&commit.group);
     if outcome.is_ok() && !commit.offsets.is_empty() {

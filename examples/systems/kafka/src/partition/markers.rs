@@ -28,7 +28,7 @@ pub(super) async fn write_all(
     loop {
         let has_work = |view: &View| view.leadership.is_ok() && view.last_opened.is_some();
         let Ok(seen) = watch.wait_for(has_work).await.map(|view| *view) else {
-            return pending().await;
+            pending::<!>().await
         };
 
         // A further transaction, or a new generation, changes the list to wait for.

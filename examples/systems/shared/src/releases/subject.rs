@@ -33,7 +33,6 @@ pub trait Subject {
     async fn write(target: Target<'_>, item: u32) -> Result<(), Failure>;
 
     /// Writes about half a MiB that compresses well, and removes it.
-    #[expect(clippy::must_use_candidate, reason = "a future must be used anyway")]
     async fn fill(_: Target<'_>) -> Result<(), Failure> {
         Err("this system has no snapshots".into())
     }
