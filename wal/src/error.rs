@@ -248,8 +248,9 @@ pub enum WriteError {
         /// The error of the disk.
         source: Arc<io::Error>,
     },
-    /// [`Config::backlog_bytes_max`](crate::Config::backlog_bytes_max) would be exceeded. Nothing
-    /// was appended: wait for an earlier [`Ack`](crate::Ack).
+    /// [`Config::backlog_bytes_max`](crate::Config::backlog_bytes_max) would be exceeded, or a
+    /// truncation is about to free a full disk. Nothing was appended: wait for an earlier
+    /// [`Ack`](crate::Ack).
     #[error("{bytes} bytes are already waiting for the disk: sync the log, then retry")]
     Backlog {
         /// How many bytes wait.

@@ -62,6 +62,9 @@ pub(crate) struct State<D: Disk> {
     pub(crate) unsynced: Vec<Arc<Group>>,
     /// The length of all frames in the queue and in flight.
     pub(crate) backlog_bytes: usize,
+    /// The number of truncations that a full disk has dropped, and that try again. Meanwhile, other
+    /// changes are refused, or they would keep getting ahead and failing.
+    pub(crate) urgent_truncations: usize,
     /// Set after a failed write or sync. All later changes fail with this error.
     pub(crate) poison: Option<WriteError>,
     /// A segment that was deleted while the log is open.
@@ -166,6 +169,7 @@ impl<D: Disk> State<D> {
             unsynced: Vec::new(),
             backlog_bytes: 0,
             poison: None,
+            urgent_truncations: 0,
             missing: None,
             scrub: Scrub::default(),
             is_closed: false,
@@ -263,14 +267,15 @@ impl<D: Disk> State<D> {
             let next_index = Index(self.tip.next_index);
             return Ok((None, next_index..next_index));
         }
-        if self.backlog_bytes + bytes > config.backlog_bytes_max {
+        let frees_segment = batch.truncate_prefix.is_some_and(|to| self.frees_segment(to));
+        let is_freeing = frees_segment && batch.records.is_empty() && batch.skips.is_empty();
+        let must_yield = self.urgent_truncations > 0 && !is_freeing;
+        if must_yield || self.backlog_bytes + bytes > config.backlog_bytes_max {
             return Err(WriteError::Backlog { bytes: self.backlog_bytes });
         }
 
         self.backlog_bytes += bytes;
         self.timers.note_change(config);
-        let frees_segment = batch.truncate_prefix.is_some_and(|to| self.frees_segment(to));
-        let is_freeing = frees_segment && batch.records.is_empty() && batch.skips.is_empty();
         self.make_room(config, bytes, is_freeing);
 
         let chunk = self.queue.back_mut().expect("`make_room` added it");

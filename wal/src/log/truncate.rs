@@ -30,12 +30,22 @@ impl<D: Disk> Wal<D> {
     #[doc(alias = "low water mark")]
     pub fn truncate_prefix(&self, to: Index) -> Result<(), WriteError> {
         let mut tries = 0;
-        while !self.is_truncated(
-            to,
-            self.stage_prefix(to)?.map_or(Ok(()), Ack::wait),
-            &mut tries,
-        )? {}
+        if !self.try_truncate_prefix(to, &mut tries)? {
+            self.shared.state.lock().urgent_truncations += 1;
+            let mut is_done = Ok(false);
+            while matches!(is_done, Ok(false)) {
+                is_done = self.try_truncate_prefix(to, &mut tries);
+            }
+            self.shared.state.lock().urgent_truncations -= 1;
+            is_done?;
+        }
         self.free_below(to)
+    }
+
+    /// Returns `false` if the caller should try again.
+    fn try_truncate_prefix(&self, to: Index, tries: &mut u32) -> Result<bool, WriteError> {
+        let outcome = self.stage_prefix(to)?.map_or(Ok(()), Ack::wait);
+        self.is_truncated(to, outcome, tries)
     }
 
     /// Removes the segments below `to`, after making the low-water mark durable. With some settings
