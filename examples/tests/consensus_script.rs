@@ -6,11 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 fn program() -> Command {
-    let test = std::env::current_exe().expect("the test has a path");
-    let target = test.parent().and_then(Path::parent).expect("tests are in target/*/deps");
-    let path = target.join("examples/consensus_script");
-    assert!(path.exists(), "build it first: cargo build --examples --features examples");
-    Command::new(path)
+    Command::new(quorate_harness::example("consensus_script"))
 }
 
 fn consensus_script(script: &[u8]) -> Output {

@@ -1,6 +1,5 @@
 //! Runs the program `maelstrom_node`. It must answer malformed requests, and continue.
 
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use quorate_harness::Process;
@@ -9,11 +8,7 @@ use quorate_harness::Process;
 /// node must then answer an echo, and end without an error.
 #[track_caller]
 fn first_line_with(awaited: &str, bodies: &[&str]) -> String {
-    let test = std::env::current_exe().expect("the test has a path");
-    let target = test.parent().and_then(Path::parent).expect("tests are in target/*/deps");
-    let path = target.join("examples/maelstrom_node");
-    assert!(path.exists(), "build it first: cargo build --example maelstrom_node");
-    let mut command = Command::new(path);
+    let mut command = Command::new(quorate_harness::example("maelstrom_node"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut node = Process::spawn(&mut command).expect("the node starts");
     let line = exchange(&mut node, bodies, awaited);

@@ -1,7 +1,7 @@
 //! Runs the program `sim_check`, and compares its output and its exit code.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 /// Runs `sim_check` with files of these contents. Returns its exit code, and its verdicts followed
@@ -36,11 +36,7 @@ fn run(arguments: &[&str], files: &[(&str, &str)]) -> Printed {
 }
 
 fn program() -> PathBuf {
-    let test = std::env::current_exe().expect("the test has a path");
-    let target = test.parent().and_then(Path::parent).expect("tests are in target/*/deps");
-    let path = target.join("examples/sim_check");
-    assert!(path.exists(), "build it first: cargo build --examples --features examples");
-    path
+    quorate_harness::example("sim_check")
 }
 
 /// Returns the lines of a history with sequential calls. Each call has a process, the fields of its

@@ -80,8 +80,12 @@ fn paths_of_a_failure(path: &Path, temporary: &Path) -> Vec<PathBuf> {
     assert_eq!(paths.len(), 2, "{told}");
     let line = format!("PLAN={} ", paths[0].display());
     let command = told.lines().find_map(|it| it.strip_prefix(&line)).expect("a line to paste");
-    let is_test = path.parent().is_some_and(|folder| folder.ends_with("deps"));
-    assert!(command == path.to_string_lossy() || is_test && command.starts_with("cargo test"));
+    let is_test = path.parent().is_some_and(|folder| folder.ends_with("out"));
+    assert!(if is_test {
+        command.starts_with("cargo test")
+    } else {
+        command == path.to_string_lossy()
+    });
     paths
 }
 
@@ -102,7 +106,7 @@ fn a_failure_message_has_the_paths_of_its_files() {
     fs::create_dir(&temporary).expect("a folder can be made");
 
     let profile = folder.join("work/target/debug");
-    for program in ["deps/test-0123", "examples/program", "program"] {
+    for program in ["build/package/0123/out/test-0123", "examples/program", "program"] {
         let program = profile.join(program);
         fs::create_dir_all(&profile).expect("a folder can be made");
         fs::write(profile.join(".cargo-lock"), "").expect("a file can be written");

@@ -142,11 +142,7 @@ impl Drop for Cluster {
 
 /// Returns a command that runs the example `kv`, which `cargo test` builds with this test.
 pub(crate) fn kv() -> Command {
-    let test = std::env::current_exe().expect("the test has a path");
-    let folder = test.parent().and_then(Path::parent).expect("tests are in target/*/deps");
-    let path = folder.join(format!("examples/kv{}", std::env::consts::EXE_SUFFIX));
-    assert!(path.exists(), "build it first: cargo build --example kv");
-    Command::new(path)
+    Command::new(quorate_harness::example("kv"))
 }
 
 /// Returns the names and contents of all files in a folder.

@@ -25,6 +25,6 @@ pub use nodes::Nodes;
 pub use parent::{end_with_parent, follow_parent};
 pub use ports::{Ports, free_port};
 pub use process::Process;
-pub use program::find_program;
+pub use program::{example, find_program};
 pub use signal::Signal;
 pub use site::Site;

@@ -1,8 +1,23 @@
-//! Programs that a test can use if they are installed.
+//! Programs that a test can use if they are built or installed.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::{env, thread};
+
+/// Returns the path of the example `name`, in the profile of the running test.
+///
+/// # Panics
+///
+/// If the example is not built.
+#[must_use]
+pub fn example(name: &str) -> PathBuf {
+    let test = env::current_exe().expect("the test has a path");
+    let file = format!("examples/{name}{}", env::consts::EXE_SUFFIX);
+    let found = test.ancestors().map(|folder| folder.join(&file)).find(|path| path.is_file());
+    found.unwrap_or_else(|| {
+        panic!("build it first: cargo build --features examples --example {name}")
+    })
+}
 
 /// Looks for `program` on the path and then in `directories`, or reports the skipped test.
 ///

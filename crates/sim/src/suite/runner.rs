@@ -329,7 +329,7 @@ impl<S: System + Send> Suite<S> {
     /// Returns the command that runs the suite: a test command, or the path of any other program.
     fn command(&self) -> String {
         let program = env::current_exe().unwrap_or_default();
-        if !program.parent().is_some_and(|folder| folder.ends_with("deps")) {
+        if profile_of_test(&program).is_none() {
             return program.display().to_string();
         }
         let package = env::var("CARGO_PKG_NAME").unwrap_or_else(|_| "PACKAGE".into());
@@ -385,14 +385,19 @@ fn folder() -> &'static Path {
     })
 }
 
-/// Returns Cargo's target folder, if `program` is in one: `target/debug/deps/test-0123`,
-/// `target/debug/examples/program`, `target/debug/program`.
+/// Returns Cargo's target folder, if `program` is a test, `target/debug/examples/program` or
+/// `target/debug/program`.
 fn target(program: &Path) -> Option<&Path> {
-    let is_profile = |folder: &&Path| {
-        // An archive of tests that runs on another machine has no lock file.
-        folder.join(".cargo-lock").exists() || program.parent() == Some(&folder.join("deps"))
-    };
-    program.ancestors().find(is_profile)?.parent()
+    // An archive of tests that runs on another machine has no lock file.
+    let locked = || program.ancestors().find(|folder| folder.join(".cargo-lock").exists());
+    profile_of_test(program).or_else(locked)?.parent()
+}
+
+/// Returns `target/debug`, if `program` is `target/debug/build/PACKAGE/HASH/out/test-0123`.
+fn profile_of_test(program: &Path) -> Option<&Path> {
+    let out = program.parent()?;
+    let build = out.ancestors().nth(3)?;
+    if out.ends_with("out") && build.ends_with("build") { build.parent() } else { None }
 }
 
 /// The random stream that decides which seeds run twice.
