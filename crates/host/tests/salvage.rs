@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use quorate_harness::Site;
 use quorate_host::{Config, StartError};
 use quorate_wal::data_dir::DataDir;
+use quorate_wal::{Index, Wal};
 
 use crate::notes::{add, all, start};
 use crate::site::node_config;
@@ -38,6 +39,21 @@ async fn a_damaged_log_keeps_its_readable_records_and_lists_the_others() {
         assert!(fs::read_to_string(place.join("LOST")).unwrap().contains(lost));
         assert!(fs::read(segment(&place, 1)).unwrap() == first);
     }
+}
+
+#[tokio::test]
+async fn a_corrupt_record_that_is_obsolete_does_not_block_a_salvage() {
+    let site = Site::new();
+    let config = with_three_segments(&site).await;
+    let files = DataDir::create(&config.data).unwrap();
+    let (log, _) =
+        Wal::open_on(files.place().open().unwrap(), quorate_wal::Config::default()).unwrap();
+    log.truncate_prefix(Index(6)).unwrap();
+    log.close().unwrap();
+    flip(&segment(&config.data, 3), "e", 0);
+
+    assert!(matches!(start(config.clone()).await, Err(StartError::Damaged { .. })));
+    assert_eq!(initials(consenting(&config)).await, "f");
 }
 
 /// The last segment may have the only note that earlier ones were removed.

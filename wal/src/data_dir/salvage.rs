@@ -61,7 +61,7 @@ impl DataDir {
         }
         let _lock = self.lock(LOCK)?;
         let log = DamagedLog::open(&self.disk).map_err(with_last_resort)?;
-        if log.recovered.damaged.is_empty() && log.recovered.lost.is_empty() {
+        if !log.needs_salvage() {
             return Ok(None);
         }
 

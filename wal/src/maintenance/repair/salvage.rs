@@ -8,7 +8,7 @@ use quorate_core::{Bytes, Disk};
 use super::copy::Copying;
 use super::{Copied, CopyError};
 use crate::config::{Config, Recovery};
-use crate::error::ReadError;
+use crate::error::{OpenError, ReadError};
 use crate::index::Index;
 use crate::log::Wal;
 use crate::log::batch::Batch;
@@ -83,6 +83,7 @@ pub fn salvage<D: Disk, E: Disk>(from: &D, to: &Wal<E>) -> Result<Copied, CopyEr
 
 /// A log that is read in spite of its corruption. Its files are neither changed nor locked.
 pub(crate) struct DamagedLog<'a, D: Disk> {
+    disk: &'a D,
     log: Wal<ReadOnlyDisk<'a, D>>,
     pub(crate) recovered: Recovered,
 }
@@ -92,7 +93,17 @@ impl<'a, D: Disk> DamagedLog<'a, D> {
         let config = Config { recovery: Recovery::Salvage, ..Config::default() };
         let unreadable = |error| CopyError::Read(io::Error::new(io::ErrorKind::InvalidData, error));
         let (log, recovered) = Wal::open_on(ReadOnlyDisk(disk), config).map_err(unreadable)?;
-        Ok(Self { log, recovered })
+        Ok(Self { disk, log, recovered })
+    }
+
+    /// Returns whether more than the tail is bad.
+    pub(crate) fn needs_salvage(&self) -> bool {
+        // `recovered` omits obsolete records, although their corruption stops a normal opening.
+        let is_refused = || {
+            let opened = Wal::open_on(ReadOnlyDisk(self.disk), Config::default());
+            matches!(opened, Err(OpenError::Corrupt(_)))
+        };
+        !self.recovered.damaged.is_empty() || !self.recovered.lost.is_empty() || is_refused()
     }
 
     pub(crate) fn log_id(&self) -> u64 {
