@@ -194,7 +194,7 @@ pub struct Raft {
     doubt: Option<Doubt>,
     /// Whether the node itself looks for signs of an emptied or rolled back storage. Otherwise,
     /// that is the job of its owner.
-    notices_amnesia: bool,
+    detects_amnesia: bool,
     /// When this node campaigns, unless a leader contacts it first.
     election_at: Instant,
     election_timeouts: Timeouts,
@@ -460,8 +460,8 @@ impl Protocol for Raft {
             return;
         }
 
-        self.notice_amnesia(&body, is_later_term);
-        if self.is_too_early(&body) {
+        self.check_for_amnesia(&body, is_later_term);
+        if self.ignores_for_amnesia(&body) {
             self.stats.ignored_stale += 1;
             return;
         }

@@ -265,7 +265,7 @@ fn the_encoding_of_messages_and_records_never_changes() {
     let beat = Body::Heartbeat {
         round: 7,
         commit_index: Index(3),
-        match_index: Index(2),
+        matched: LogId { index: Index(2), term: Term(1) },
         echo: 6,
         confirmed: 5,
     };
@@ -274,7 +274,7 @@ fn the_encoding_of_messages_and_records_never_changes() {
         (vote(VoteKind::Vote), "01 0000 . 3 2"),
         (vote(VoteKind::Forced), "01 0200 . 3 2"),
         (Body::Vote { is_pre_vote: false, granted: true }, "02 0200 ."),
-        (beat, "03 0000 . 7 3 2 6 5"),
+        (beat, "03 0000 . 7 3 2 1 6 5"),
         (Body::HeartbeatReply { round: 7, received: Index(3) }, "04 0000 . 7 3"),
         (append(data), "05 0000 . 7 3 2 3 01000000 2 01 02000000 6869"),
         (append(change), &format!("05 0000 . 7 3 2 3 01000000 2 03 1a000000 {one}")),

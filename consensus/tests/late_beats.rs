@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_consensus::raft::{Body, Config, Message, Raft, ReadPolicy, Recovered};
-use quorate_consensus::{Index, Instant, Membership, NodeId, Protocol as _, Term};
+use quorate_consensus::{Index, Instant, LogId, Membership, NodeId, Protocol as _, Term};
 use quorate_core::Output;
 
 #[test]
@@ -54,7 +54,7 @@ fn beat(round: u64, echo: u64) -> Message {
     let body = Body::Heartbeat {
         round,
         commit_index: Index::ZERO,
-        match_index: Index::ZERO,
+        matched: LogId::default(),
         echo,
         confirmed: round - 1,
     };

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use quorate_consensus::node::{StopError, WriteError};
-use quorate_consensus::raft::{Answer, ProposeError, Query, ReadError, Record, Status};
+use quorate_consensus::raft::{Answer, Change, ProposeError, Query, ReadError, Record, Status};
 use quorate_consensus::{Index, Membership};
 use quorate_core::{BytesMut, DecodeError, Storage, Wire};
 use quorate_raft_store::RaftStore;
@@ -207,6 +207,30 @@ async fn a_witness_answers_no_read() {
 
     let refused = cluster.node(NodeId(2)).read(|sum| *sum).await.unwrap_err();
     assert!(refused.to_string().contains(&ReadError::NotLeader { leader: None }.to_string()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_witness_can_join_after_a_snapshot_and_answers_no_read_after_its_removal() {
+    let witness = NodeId(2);
+    let mut cluster = in_memory(Membership::of([NodeId(0), NodeId(1)]));
+    let leader = cluster.leader().await;
+    for _ in 0..50 {
+        cluster.node(leader).write(1).await.unwrap();
+    }
+    assert!(cluster.status(leader).await.start_index > Index(1));
+    let change =
+        |change| cluster.node(leader).with(move |raft, now| raft.change_membership(now, change));
+
+    change(Change::AddWitness(witness)).await.unwrap().unwrap();
+    sleep(Duration::from_secs(10)).await;
+    let committed = cluster.status(leader).await.commit_index;
+    assert_eq!(cluster.status(witness).await.commit_index, committed);
+
+    // The leader serves a removed node for one more election timeout.
+    change(Change::Remove(witness)).await.unwrap().unwrap();
+    sleep(Duration::from_millis(10)).await;
+    assert!(cluster.node(witness).read(|sum| *sum).await.is_err());
+    cluster.kill(witness).await;
 }
 
 #[tokio::test(start_paused = true)]

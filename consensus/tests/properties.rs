@@ -196,13 +196,13 @@ fn message() -> impl Strategy<Value = Message> {
         numbers.prop_map(|(generation, counter)| ReadRequest { generation, counter })
     };
     let index = || number().prop_map(Index);
-    let beat = (number(), index(), index(), number(), number());
+    let beat = (number(), index(), log_id(), number(), number());
     let install = (meta(), number(), bytes(), any::<bool>());
     let body = prop_oneof![
         (log_id(), kind).prop_map(|(last, kind)| Body::VoteRequest { last, kind }),
         any::<[bool; 2]>().prop_map(|[is_pre_vote, granted]| Body::Vote { is_pre_vote, granted }),
-        beat.prop_map(|(round, commit_index, match_index, echo, confirmed)| {
-            Body::Heartbeat { round, commit_index, match_index, echo, confirmed }
+        beat.prop_map(|(round, commit_index, matched, echo, confirmed)| {
+            Body::Heartbeat { round, commit_index, matched, echo, confirmed }
         }),
         (number(), index()).prop_map(|(round, received)| Body::HeartbeatReply { round, received }),
         append,

@@ -47,6 +47,12 @@ fn raft_keeps_its_laws_while_members_change() {
     raft::churn::<Memory>("raft_keeps_its_laws_while_members_change").seeds(0..SEEDS).run();
 }
 
+#[test]
+fn raft_keeps_its_laws_while_nodes_look_for_lost_storages() {
+    let name = "raft_keeps_its_laws_while_nodes_look_for_lost_storages";
+    raft::opened::<Memory>(name).seeds(0..SEEDS).run();
+}
+
 /// A follower replaces its last entry, and crashes in the same event. The new entry survives.
 #[test]
 fn an_entry_that_survives_a_crash_counts_for_its_zone() {

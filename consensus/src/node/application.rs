@@ -11,33 +11,33 @@ use super::{NodeConfig, StopError, WriteError};
 use crate::raft::{Delivery, Event, Raft, ReadError, ReadId, ReadPolicy, Role, SnapshotError};
 use crate::{Entry, Index, LogId, Payload};
 
-/// The state `S` of a node, as of the entry `applied`.
+/// The state `S` of a node, as of the entry `applied`. Its commands are `C`, and its answers `A`.
 pub(super) struct Machine<S, C, A> {
     id: NodeId,
     state: S,
     apply: fn(&mut S, C) -> A,
     applied: Index,
     /// The callers of the entries that this node has proposed in its current term.
-    writers: BTreeMap<LogId, Writer<A>>,
+    writers: BTreeMap<LogId, WriteReply<A>>,
     max_writers: usize,
-    readers: BTreeMap<ReadId, Reader<S>>,
+    readers: BTreeMap<ReadId, ReadCallback<S>>,
     waiting_for_leader: Vec<oneshot::Sender<NodeId>>,
     /// The chunks so far of a snapshot that is being delivered.
     incoming: BytesMut,
     /// The rest of the snapshot that this node is writing.
     outgoing: Option<Bytes>,
     chunk_bytes: usize,
-    /// The bytes of a snapshot that one step writes.
+    /// A call of `continue_snapshot` writes chunks until it has exceeded this size.
     step_bytes: usize,
     /// `None` once the node has failed. It then applies no entries and answers no reads.
     failure_sender: Option<oneshot::Sender<StopError>>,
     pub(super) foreign_frames: u64,
 }
 
-/// Dropping it tells the caller that the outcome is unknown.
-type Writer<A> = oneshot::Sender<A>;
+/// Sends the answer of a write. If the sender is dropped, the write fails with `Unknown`.
+type WriteReply<A> = oneshot::Sender<A>;
 
-type Reader<S> = Box<dyn FnOnce(Result<&S, ReadError>) + Send>;
+type ReadCallback<S> = Box<dyn FnOnce(Result<&S, ReadError>) + Send>;
 
 impl<S: Default + Wire, C: Wire, A> Machine<S, C, A> {
     /// Also returns the receiver of the error that stops the node.
@@ -58,7 +58,7 @@ impl<S: Default + Wire, C: Wire, A> Machine<S, C, A> {
             incoming: BytesMut::new(),
             outgoing: None,
             chunk_bytes: config.raft.snapshot_chunk_bytes,
-            step_bytes: config.raft.max_unpersisted_bytes / 8,
+            step_bytes: config.raft.max_unpersisted_bytes / STEPS_PER_BACKLOG,
             failure_sender: Some(failure),
             foreign_frames: 0,
         };
@@ -70,12 +70,13 @@ impl<S: Default + Wire, C: Wire, A> Machine<S, C, A> {
         raft: &mut Raft,
         now: Instant,
         command: Bytes,
-        writer: Writer<A>,
+        reply: WriteReply<A>,
     ) -> Result<(), WriteError> {
         if self.writers.len() >= self.max_writers {
             return Err(CommandError::Full { limit: self.max_writers }.into());
         }
-        self.writers.insert(raft.propose(now, command)?, writer);
+        let id = raft.propose(now, command)?;
+        self.writers.insert(id, reply);
         Ok(())
     }
 
@@ -83,26 +84,29 @@ impl<S: Default + Wire, C: Wire, A> Machine<S, C, A> {
         &mut self,
         raft: &mut Raft,
         now: Instant,
-        reader: Reader<S>,
+        reader: ReadCallback<S>,
     ) -> Result<(), ReadError> {
-        if self.is_witness(raft) {
+        // A witness has no state. A node that is not a member may have been one, or may become one.
+        let members = raft.membership();
+        if !members.contains(self.id) || members.witnesses.contains(&self.id) {
             return Err(ReadError::NotLeader { leader: raft.status().leader });
         }
         // `Lease` falls back to a quorum read unless `lease_reads` is set.
-        self.readers.insert(raft.read(now, ReadPolicy::Lease)?, reader);
+        let id = raft.read(now, ReadPolicy::Lease)?;
+        self.readers.insert(id, reader);
         Ok(())
     }
 
     pub(super) fn wait_for_leader(&mut self, raft: &Raft) -> oneshot::Receiver<NodeId> {
-        let (caller, known) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         match raft.status().leader {
-            Some(leader) => _ = caller.send(leader),
+            Some(leader) => _ = sender.send(leader),
             None => {
                 self.waiting_for_leader.retain(|caller| !caller.is_canceled());
-                self.waiting_for_leader.push(caller);
+                self.waiting_for_leader.push(sender);
             }
         }
-        known
+        receiver
     }
 
     /// Passes the next chunks of an unfinished snapshot to the core.
@@ -134,7 +138,7 @@ impl<S: Default + Wire, C: Wire, A> Machine<S, C, A> {
             return Ok(());
         }
 
-        // The snapshot replaces the commands, so an unreadable one would lose the state.
+        // Check that the snapshot round-trips, because it replaces the commands in the log.
         let snapshot = self.state.to_bytes();
         S::from_bytes(snapshot.clone()).map_err(StopError::NoRoundTrip)?;
         self.outgoing = Some(snapshot);
@@ -187,18 +191,18 @@ impl<S: Default + Wire, C: Wire, A> Machine<S, C, A> {
     /// Replaces the state by the delivered snapshot, whose last entry is `index`.
     fn restore(&mut self, index: Index) -> Result<(), StopError> {
         let snapshot = std::mem::take(&mut self.incoming).freeze();
-        let unreadable = |source| StopError::Unreadable { index, source };
-        self.state = S::from_bytes(snapshot).map_err(unreadable)?;
+        self.state = match S::from_bytes(snapshot.clone()) {
+            Ok(state) => state,
+            // A witness receives empty snapshots, also before it has learned that it is one.
+            Err(_) if snapshot.is_empty() => S::default(),
+            Err(source) => return Err(StopError::Unreadable { index, source }),
+        };
         self.applied = index;
         Ok(())
     }
 
     const fn is_running(&self) -> bool {
         self.failure_sender.is_some()
-    }
-
-    fn is_witness(&self, raft: &Raft) -> bool {
-        raft.membership().witnesses.contains(&self.id)
     }
 
     fn stop_if_failed(&mut self, outcome: Result<(), StopError>) {
@@ -218,13 +222,6 @@ impl<S: Default + Send + Wire, C: Wire, A: Send> Application<Raft> for Machine<S
         }
     }
 
-    fn deliver_to(&mut self, raft: &mut Raft, _: Instant, delivery: Delivery) {
-        // A witness receives empty entries and snapshots, so it has no state.
-        if matches!(delivery, Delivery::Read { .. }) || !self.is_witness(raft) {
-            self.deliver(delivery);
-        }
-    }
-
     fn undecodable(&mut self, _: NodeId) {
         self.foreign_frames += 1;
     }
@@ -235,7 +232,7 @@ impl<S: Default + Send + Wire, C: Wire, A: Send> Application<Raft> for Machine<S
                 let outcome = self.begin_snapshot(raft, now);
                 self.stop_if_failed(outcome);
             }
-            // A deposed leader may be cut off for long, so its callers do not wait for the outcome.
+            // Fail waiting writes with `Unknown`: a deposed leader may never learn their outcome.
             Event::RoleChanged { .. } if raft.status().role != Role::Leader => self.writers.clear(),
             Event::LeaderChanged { leader: Some(leader), .. } => {
                 for caller in self.waiting_for_leader.drain(..) {
@@ -247,3 +244,6 @@ impl<S: Default + Send + Wire, C: Wire, A: Send> Application<Raft> for Machine<S
         }
     }
 }
+
+/// A step of a snapshot takes an eighth of `max_unpersisted_bytes`, and leaves the rest to entries.
+const STEPS_PER_BACKLOG: usize = 8;

@@ -1,25 +1,25 @@
-//! A node whose storage was emptied or rolled back, without any error that shows it.
+//! Detects a storage that was emptied or rolled back, although it reports no error.
 //!
-//! These rules apply only with `notices_amnesia`. See "Forgotten entries" in `manual.md`.
+//! These rules apply only with `detects_amnesia`. See "Forgotten entries" in `manual.md`.
 
 use super::{Body, Event, HardState, Raft};
-use crate::{Index, Membership, Quorum as _, Term};
+use crate::{Index, LogId, Membership, Quorum as _, Term};
 
 impl Raft {
     /// Marks the log as lost if `body` shows that this node may have acknowledged entries that it
     /// lacks. `body` must not be from an earlier term.
-    pub(super) fn notice_amnesia(&mut self, body: &Body, is_later_term: bool) {
-        if !self.notices_amnesia || self.hard_state.is_log_lost {
+    pub(super) fn check_for_amnesia(&mut self, body: &Body, is_later_term: bool) {
+        if !self.detects_amnesia || self.hard_state.is_log_lost {
             return;
         }
 
-        // The leader has an acknowledgement for an entry, or in a term, that this node lacks.
-        let remembered = if is_later_term { Index::ZERO } else { self.log.last_index() };
-        let is_rolled_back =
-            matches!(body, Body::Heartbeat { match_index, .. } if remembered < *match_index);
+        let is_rolled_back = match body {
+            Body::Heartbeat { matched, .. } => self.has_forgotten(*matched, is_later_term),
+            _ => false,
+        };
         let has_cluster_begun = match body {
             Body::Heartbeat { .. } | Body::Append { .. } | Body::Install { .. } => true,
-            Body::VoteRequest { last, .. } => Index::ZERO < last.index,
+            Body::VoteRequest { last, .. } => last.index > Index::ZERO,
             _ => false,
         };
 
@@ -29,41 +29,62 @@ impl Raft {
         }
     }
 
-    /// Returns whether to drop `body`. Call it after `notice_amnesia`.
-    pub(super) fn is_too_early(&self, body: &Body) -> bool {
+    /// Returns whether to drop `body`. Call it after `check_for_amnesia`.
+    pub(super) fn ignores_for_amnesia(&self, body: &Body) -> bool {
         if self.is_blank() {
-            // Any other message would give the node a term, without showing whether the cluster has
-            // entries. A candidate with entries has just ended the blankness.
+            // A blank node takes its first term only in an election among empty logs. If the
+            // candidate has entries, `check_for_amnesia` has already marked the log as lost.
             return !matches!(body, Body::VoteRequest { .. } | Body::Vote { granted: true, .. });
         }
 
-        // A leader that got acknowledgements before it knew of the loss could promote this node.
+        // Drop entries until `Refill` arrives. Otherwise, the leader gets acknowledgements before
+        // it learns of the loss, and may promote this node although it cannot vote.
         let has_entries = matches!(body, Body::Append { .. } | Body::Install { .. });
         has_entries && self.distrusts_log() && self.rebuild_to.is_none()
     }
 
     /// Returns whether the node is either new, or has lost its whole storage and does not know it.
     pub(super) fn is_blank(&self) -> bool {
-        self.notices_amnesia && self.hard_state.term == Term(0) && !self.hard_state.is_log_lost
+        self.detects_amnesia && self.hard_state.term == Term(0) && !self.hard_state.is_log_lost
     }
 
-    /// Returns whether the uncommitted entries may be those of an old copy. The leader may have
-    /// replaced them, and still believe that they match.
+    /// Returns whether the storage may be a restored backup. The leader may have replaced its
+    /// uncommitted entries since the backup, and still count them as matching.
     pub(super) const fn distrusts_log(&self) -> bool {
-        self.notices_amnesia && self.hard_state.is_log_lost
+        self.detects_amnesia && self.hard_state.is_log_lost
     }
 
-    /// Returns whether each quorum of `members` needs a node that has acknowledged nothing to this
-    /// leader. If that node is blank, it cannot vote, and no leader could be elected again.
-    pub(super) fn depends_on_unknown_nodes(&self, members: &Membership) -> bool {
+    /// Returns whether each quorum of `members` needs a node that is being rebuilt, or that has
+    /// acknowledged nothing to this leader and may be blank. Such nodes cannot vote, so no leader
+    /// could be elected again.
+    pub(super) fn depends_on_unproven_voters(&self, members: &Membership) -> bool {
+        if !self.detects_amnesia {
+            return false;
+        }
         let (Some(lead), Ok(electorate)) = (self.lead(), members.electorate()) else {
             return false;
         };
+
         let acknowledged = |node| match lead.peers.get(&node) {
             _ if node == self.config.id => self.log.last_index(),
-            Some(peer) if peer.rebuild_to <= peer.match_index => peer.match_index,
+            Some(peer) if peer.match_index >= peer.rebuild_to => peer.match_index,
             _ => Index::ZERO,
         };
-        self.notices_amnesia && electorate.committed(&acknowledged) == Index::ZERO
+        let acknowledged_by_quorum = electorate.committed(&acknowledged);
+        acknowledged_by_quorum == Index::ZERO
+    }
+
+    /// Returns whether this node lacks the entry or the term of its acknowledgement of `matched`.
+    fn has_forgotten(&self, matched: LogId, is_later_term: bool) -> bool {
+        // A node stores the term of a leader before it acknowledges an entry to that leader.
+        let lacks_term = is_later_term && matched.index > Index::ZERO;
+        let lacks_entry = matched.index > self.log.last_index();
+
+        // The entries can be compared only if neither node has compacted that index.
+        let own_term = self.log.term_at(matched.index);
+        let has_other_entry =
+            matched.term != Term(0) && own_term.is_some_and(|term| term != matched.term);
+
+        lacks_term || lacks_entry || has_other_entry
     }
 }

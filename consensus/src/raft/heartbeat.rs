@@ -8,11 +8,11 @@ use quorate_core::NodeId;
 
 use super::rounds::CommitBound;
 use super::{Appended, Body, Event, Message, Raft, State};
-use crate::Index;
+use crate::{Index, LogId, Term};
 
 impl Raft {
     pub(super) fn handle_heartbeat(&mut self, from: NodeId, body: &Body) {
-        let Body::Heartbeat { round, commit_index, match_index, echo, confirmed } = *body else {
+        let Body::Heartbeat { round, commit_index, matched, echo, confirmed } = *body else {
             return;
         };
         if !self.accept_leader(from) {
@@ -20,21 +20,22 @@ impl Raft {
         }
 
         self.known_committed = self.known_committed.max(commit_index);
-        // Commit only as far as this log is known to match the leader's.
-        let believed = if self.distrusts_log() { Index::ZERO } else { match_index };
-        let matching = believed.min(self.log.last_index()).max(self.received);
+        // Commit only as far as this log is known to match the leader's. An acknowledgement alone
+        // does not show that: a restored backup may have a deposed leader's entry at its index.
+        let has_matched = self.log.term_at(matched.index) == Some(matched.term);
+        let matching = if has_matched { matched.index.max(self.received) } else { self.received };
         self.commit_to(commit_index.min(matching));
         self.freshness.handle_heartbeat(self.now, round, commit_index, (echo, confirmed));
 
         let received = self.received;
         self.send(from, Body::HeartbeatReply { round, received });
-        if match_index < received && received <= self.log.durable_index() {
+        if matched.index < received && received <= self.log.durable_index() {
             // The leader has missed an acknowledgement, so send it again. Do this only for durable
             // entries: otherwise each heartbeat would queue one more reply while the disk hangs.
             let result = Appended::Matched(received);
             self.send_when_durable(from, Body::AppendReply { round, result });
         }
-        self.report_loss(from, match_index);
+        self.report_loss(from, matched.index);
     }
 
     pub(super) fn handle_heartbeat_reply(&mut self, from: NodeId, round: u64, received: Index) {
@@ -90,9 +91,10 @@ impl Raft {
             if is_heartbeat {
                 peer.handle_heartbeat(self.now, round);
             }
-            let match_index = peer.match_index;
+            let index = peer.match_index;
+            let matched = LogId { term: self.log.term_at(index).unwrap_or(Term(0)), index };
             let echo = if knows_commit { peer.echoed_round } else { 0 };
-            let body = Body::Heartbeat { round, commit_index, match_index, echo, confirmed };
+            let body = Body::Heartbeat { round, commit_index, matched, echo, confirmed };
             let message = Message { term: self.hard_state.term, body };
             outputs.send(node, message);
         }

@@ -134,7 +134,7 @@ impl Raft {
         if let Some(lag) = lagging.map(|node| self.lag_of(*node)).max() {
             return Err(ChangeError::NotCaughtUp { lag });
         }
-        if self.depends_on_unknown_nodes(&after) {
+        if self.depends_on_unproven_voters(&after) {
             return Err(ChangeError::NotCaughtUp { lag: u64::MAX });
         }
         Ok(self.append_membership(after))

@@ -24,7 +24,7 @@ use crate::{Entry, Index, LogId, Term};
 /// kind                  body                                            flag 1        flag 2
 ///    1  VoteRequest     last index, last term                           pre-vote      forced
 ///    2  Vote            nothing                                         pre-vote      granted
-///    3  Heartbeat       round, commit index, match index, echo, confirmed
+///    3  Heartbeat       round, commit index, matched index, matched term, echo, confirmed
 ///    4  HeartbeatReply  round, received index
 ///    5  Append          round, previous index, previous term, commit index, count u32, entries
 ///    6  AppendReply     round, matched index; or
@@ -85,16 +85,16 @@ pub enum Body {
     },
     /// The heartbeat of a leader. It begins a round: the leader wants to know whether a quorum
     /// still follows it.
-    #[doc(alias = "heartbeat")]
     Heartbeat {
         /// The number of the round. A leader counts its rounds from 1 in each term.
         round: u64,
         /// The commit index of the leader.
         commit_index: Index,
-        /// The last entry that the receiver has acknowledged. The receiver may commit entries up to
-        /// this index or `commit_index`, whichever is smaller. If it has more durable entries than
-        /// that, an acknowledgement was lost.
-        match_index: Index,
+        /// The last entry that the receiver has acknowledged, with the term 0 if the leader has
+        /// compacted it. A receiver that has this entry may commit up to it, or up to
+        /// `commit_index` if that is smaller. If it has later durable entries, an acknowledgement
+        /// was lost.
+        matched: LogId,
         /// The newest round that the receiver has answered. 0 if there is none, or if the leader
         /// has not committed an entry of its term yet.
         echo: u64,
@@ -103,7 +103,7 @@ pub enum Body {
     },
     /// Answers a [`Heartbeat`](Self::Heartbeat).
     HeartbeatReply {
-        /// The round of the beat.
+        /// The round of the heartbeat.
         round: u64,
         /// The last index received from this leader, durable or not. If it is less than what the
         /// leader had sent before the round, an append was lost.
@@ -283,8 +283,8 @@ impl fmt::Display for Body {
             Self::Vote { is_pre_vote, granted } => {
                 write!(f, " granted={granted}{}", if *is_pre_vote { " pre-vote" } else { "" })
             }
-            Self::Heartbeat { round, commit_index, match_index, echo, confirmed } => {
-                write!(f, " round={round} commit={commit_index} match={match_index}")?;
+            Self::Heartbeat { round, commit_index, matched, echo, confirmed } => {
+                write!(f, " round={round} commit={commit_index} match={matched}")?;
                 write!(f, " echo={echo} confirmed={confirmed}")
             }
             Self::HeartbeatReply { round, received } => {

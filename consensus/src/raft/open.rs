@@ -80,7 +80,7 @@ impl Raft {
         // A node that got only a part of its records must not run.
         match failure {
             Some(error) => Err(error.into()),
-            None => Ok(Self { notices_amnesia: true, ..raft? }),
+            None => Ok(Self { detects_amnesia: true, ..raft? }),
         }
     }
 

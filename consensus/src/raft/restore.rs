@@ -252,7 +252,7 @@ impl Raft {
             received: Index::ZERO,
             rebuild_to: None,
             doubt: None,
-            notices_amnesia: false,
+            detects_amnesia: false,
             election_at: now,
             election_timeouts,
             memberships,

@@ -1,6 +1,7 @@
 //! Nodes whose operator mixes up storages, clusters and settings.
 
-use quorate_consensus::raft::{Change, ChangeError, OpenError, Raft};
+use futures::future::join_all;
+use quorate_consensus::raft::{ChangeError, OpenError, Raft};
 use quorate_core::{SplitMix64, WriteId};
 use tokio::time::timeout;
 
@@ -94,21 +95,37 @@ async fn the_leader_rebuilds_an_emptied_or_rolled_back_node_which_then_votes() {
 
 #[tokio::test(start_paused = true)]
 async fn an_old_copy_does_not_apply_its_uncommitted_entries() {
+    for uncommitted in [1, 5] {
+        restore_a_deposed_leader(uncommitted, false).await;
+        restore_a_deposed_leader(uncommitted, true).await;
+    }
+}
+
+/// With `has_new_term`, the copy is taken after the node has heard of its successor, but before
+/// that one has replaced its `uncommitted` entries.
+async fn restore_a_deposed_leader(uncommitted: usize, has_new_term: bool) {
     let (mut cluster, stores, [deposed, second, third]) = settled().await;
     cluster.kill(second).await;
     cluster.kill(third).await;
-    assert_eq!(cluster.node(deposed).write(1000).await, Err(WriteError::Unknown));
+    let writes = join_all((0..uncommitted).map(|_| cluster.node(deposed).write(1000))).await;
+    assert_eq!(writes, vec![Err(WriteError::Unknown); uncommitted]);
     cluster.kill(deposed).await;
-    let old = copy_of(&stores[deposed.0 as usize]);
+    let store = &stores[deposed.0 as usize];
+    let old = copy_of(store);
 
     for id in [second, third] {
         cluster.start(id, stores[id.0 as usize].clone());
     }
     assert_eq!(cluster.node(cluster.leader().await).write(1).await, Ok(6));
-    cluster.start(deposed, stores[deposed.0 as usize].clone());
+    cluster.start(deposed, store.clone());
     sleep(LONG).await;
-
     cluster.kill(deposed).await;
+
+    if has_new_term {
+        let records = store.replay().map(Result::unwrap);
+        let newest = records.filter(|record| matches!(record, Record::HardState(_))).last();
+        old.append(WriteId(1), newest.unwrap()).unwrap();
+    }
     cluster.start(deposed, old);
     sleep(LONG).await;
     assert_eq!(cluster.sum(deposed).await, 6);

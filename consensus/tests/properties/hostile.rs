@@ -178,7 +178,7 @@ impl Victim {
             3 => Body::Heartbeat {
                 round: self.number(),
                 commit_index: Index(self.number()),
-                match_index: Index(self.number()),
+                matched: self.log_id(term),
                 echo: self.number(),
                 confirmed: self.number(),
             },

@@ -49,7 +49,18 @@ pub(crate) fn suite<S: RaftStorage>(name: &'static str) -> Suite<Cluster<S>> {
 
 /// Like [`suite`], but members are added and removed. After the faults, all necessary nodes run.
 pub(crate) fn churn<S: RaftStorage>(name: &'static str) -> Suite<Cluster<S>> {
-    Suite::new(name, Cluster::new(Power::Churning))
+    churn_of(name, Cluster::new(Power::Churning))
+}
+
+/// Like [`churn`], with nodes from `Raft::open`. A node that misses the first election cannot tell
+/// that from a lost storage, and is rebuilt.
+pub(crate) fn opened<S: RaftStorage>(name: &'static str) -> Suite<Cluster<S>> {
+    let cluster = Cluster { is_opened: true, ..Cluster::new(Power::Churning) };
+    churn_of(name, cluster).must_see(["log lost", "log refilled"])
+}
+
+fn churn_of<S: RaftStorage>(name: &'static str, cluster: Cluster<S>) -> Suite<Cluster<S>> {
+    Suite::new(name, cluster)
         .nodes(3..=5)
         .clients(8)
         .time(FAULTY)
@@ -135,6 +146,8 @@ pub(crate) struct Cluster<S> {
     power: Power,
     /// `None` if it depends on the seed.
     has_paxos_elections: Option<bool>,
+    /// Whether nodes start with `Raft::open`, and so look for signs of a lost storage.
+    is_opened: bool,
     storage: PhantomData<fn() -> S>,
 }
 
@@ -203,7 +216,7 @@ impl Operation {
 
 impl<S: RaftStorage> Cluster<S> {
     const fn new(power: Power) -> Self {
-        Self { power, has_paxos_elections: None, storage: PhantomData }
+        Self { power, has_paxos_elections: None, is_opened: false, storage: PhantomData }
     }
 
     const fn with_paxos_elections(mut self, is_on: bool) -> Self {
@@ -352,7 +365,11 @@ impl<S: RaftStorage> System for Cluster<S> {
         let config = self.config(boot);
         let now = boot.now();
         let founders = self.founders(boot);
-        let raft = if records.is_empty() && founders.contains(boot.id()) {
+        let is_founder = founders.contains(boot.id());
+        let raft = if self.is_opened {
+            let members = if is_founder { founders } else { Membership::default() };
+            Raft::open(config, members, &storage, boot.seed(), now).map_err(Refused::new)?
+        } else if records.is_empty() && is_founder {
             Raft::new(config, founders, boot.seed(), now).map_err(Refused::new)?
         } else {
             let recovered =

@@ -51,6 +51,12 @@ fn kv_nodes_keep_the_laws_of_raft_while_members_change() {
 }
 
 #[test]
+fn kv_nodes_keep_the_laws_of_raft_while_they_look_for_lost_storages() {
+    let name = "kv_nodes_keep_the_laws_of_raft_while_they_look_for_lost_storages";
+    raft::opened::<Node>(name).seeds(campaign::seeds(SEEDS)).run();
+}
+
+#[test]
 fn kv_nodes_keep_the_laws_of_raft_while_power_fails() {
     let name = "kv_nodes_keep_the_laws_of_raft_while_power_fails";
     raft::shaky::<Node>(name).seeds(campaign::seeds(SEEDS)).run();

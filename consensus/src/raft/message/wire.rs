@@ -48,8 +48,8 @@ impl Body {
                 (VOTE_REQUEST, flags(*kind == VoteKind::PreVote, *kind == VoteKind::Forced))
             }
             Self::Vote { is_pre_vote, granted } => (VOTE, flags(*is_pre_vote, *granted)),
-            Self::Heartbeat { .. } => (BEAT, 0),
-            Self::HeartbeatReply { .. } => (BEAT_REPLY, 0),
+            Self::Heartbeat { .. } => (HEARTBEAT, 0),
+            Self::HeartbeatReply { .. } => (HEARTBEAT_REPLY, 0),
             Self::Append { .. } => (APPEND, 0),
             Self::AppendReply { result, .. } => {
                 (APPEND_REPLY, flags(false, matches!(result, Appended::Rejected { .. })))
@@ -74,7 +74,7 @@ impl Body {
                 32 + encoded_bytes(entries)
             }
             Self::Install { data, .. } => 128 + data.len(),
-            _ => 40,
+            _ => 48,
         }
     }
 
@@ -85,8 +85,8 @@ impl Body {
             | Self::Promise { last }
             | Self::Pull { after: last } => put(&[last.index.0, last.term.0]),
             Self::Vote { .. } | Self::TimeoutNow | Self::Prepare => {}
-            Self::Heartbeat { round, commit_index, match_index, echo, confirmed } => {
-                put(&[*round, commit_index.0, match_index.0, *echo, *confirmed]);
+            Self::Heartbeat { round, commit_index, matched, echo, confirmed } => {
+                put(&[*round, commit_index.0, matched.index.0, matched.term.0, *echo, *confirmed]);
             }
             Self::HeartbeatReply { round, received } => put(&[*round, received.0]),
             Self::Append { round, previous, commit_index, entries } => {
@@ -130,14 +130,14 @@ impl Body {
                 Self::VoteRequest { last: take_log_id(input)?, kind }
             }
             VOTE => Self::Vote { is_pre_vote: first, granted: second },
-            BEAT => Self::Heartbeat {
+            HEARTBEAT => Self::Heartbeat {
                 round: input.try_get_u64_le()?,
                 commit_index: take_index(input)?,
-                match_index: take_index(input)?,
+                matched: take_log_id(input)?,
                 echo: input.try_get_u64_le()?,
                 confirmed: input.try_get_u64_le()?,
             },
-            BEAT_REPLY => Self::HeartbeatReply {
+            HEARTBEAT_REPLY => Self::HeartbeatReply {
                 round: input.try_get_u64_le()?,
                 received: take_index(input)?,
             },
@@ -245,8 +245,8 @@ const HEADER_BYTES: usize = 12;
 
 const VOTE_REQUEST: u8 = 1;
 const VOTE: u8 = 2;
-const BEAT: u8 = 3;
-const BEAT_REPLY: u8 = 4;
+const HEARTBEAT: u8 = 3;
+const HEARTBEAT_REPLY: u8 = 4;
 const APPEND: u8 = 5;
 const APPEND_REPLY: u8 = 6;
 const INSTALL: u8 = 7;
