@@ -198,3 +198,20 @@ fn the_first_write_after_the_deletion_of_a_log_fails() {
     }
     assert_eq!(wal.records(..).map(Result::unwrap).count(), 1);
 }
+
+#[cfg(unix)]
+#[test]
+fn closing_or_dropping_a_deleted_log_with_unsynced_records_ends() {
+    let deleted_log = || {
+        let root = tempfile::tempdir().unwrap();
+        let (wal, _) = Wal::open(root.path(), Config::default()).unwrap();
+        drop(wal.append("unsynced").unwrap());
+        wal.flush().unwrap();
+        root.close().unwrap();
+        wal
+    };
+
+    let outcome = deleted_log().close();
+    assert!(matches!(outcome, Err(WriteError::NoSegment { .. })), "{outcome:?}");
+    drop(deleted_log());
+}

@@ -1,7 +1,7 @@
 //! Closing a log, by a call or by dropping its last handle.
 //!
-//! Both end the log with a Mark frame. Without it, recovery could not tell a corrupt last record
-//! from an interrupted write, and would cut it off.
+//! Both normally end the log with a Mark frame. Without it, recovery could not tell a corrupt last
+//! record from an interrupted write, and would cut it off.
 
 use std::sync::Arc;
 
@@ -22,16 +22,18 @@ impl<D: Disk> Wal<D> {
     ///
     /// The errors of [`sync`](Self::sync). The log is closed all the same.
     pub fn close(self) -> Result<(), WriteError> {
-        let earlier_outcome = {
+        let discarded_writes = {
             let mut state = self.shared.state.lock();
             if state.is_closed {
+                // The result is `Closed`, or the error that has poisoned the log.
                 return state.check_open();
             }
             state.is_closed = true;
             self.report_drops(&mut state)
         };
-        let outcome = self.shared.finish_writes(earlier_outcome);
+        let outcome = self.shared.finish_writes(discarded_writes);
 
+        // Wait for a truncation that is still removing segments.
         let _removing = self.shared.removing.lock();
         let (spares, file_to_trim) = {
             let mut state = self.shared.state.lock();
@@ -67,8 +69,8 @@ impl<D: Disk> Wal<D> {
         outcome
     }
 
-    /// Drops this handle, and keeps the last one from writing to the disk when it is dropped. The
-    /// files then look like those of a killed process, for a test of recovery.
+    /// Drops this handle, and turns off the final sync and Mark for all handles. The files then
+    /// look like those of a killed process, for a test of recovery.
     pub fn abandon(self) {
         self.shared.state.lock().is_abandoned = true;
     }
@@ -76,34 +78,49 @@ impl<D: Disk> Wal<D> {
 
 impl<D: Disk> Shared<D> {
     /// Syncs all staged changes, and then appends the closing Mark unless something has failed.
-    /// Returns the first error, which may be the one in `outcome`.
-    fn finish_writes(&self, mut outcome: Result<(), WriteError>) -> Result<(), WriteError> {
-        // Keep waiting after an error, so that no write is in flight when the lock is released.
-        loop {
-            let mut state = self.state.lock();
-            if outcome.is_ok()
-                && let Some(poison) = &state.poison
-            {
-                outcome = Err(poison.clone());
-            }
-            let unsynced = state.sync_group();
-            let is_mark = unsynced.is_none() && outcome.is_ok();
-            let group = if is_mark { state.stage_mark() } else { unsynced };
-            drop(state);
+    /// Returns the first error, which may be the one in `earlier`.
+    fn finish_writes(&self, earlier: Result<(), WriteError>) -> Result<(), WriteError> {
+        let synced = self.sync_staged();
+        earlier?;
+        synced?;
+        self.append_mark()?;
 
-            let Some(group) = group else { break };
-            match self.wait(&group) {
-                // All records are durable, so a Mark that was not written is not an error.
-                Err(error) if is_mark && error.is_definite() => break,
-                settled => outcome = outcome.and(settled),
-            }
-        }
-
-        if outcome.is_ok() && self.state.lock().stats.rolls > 0 {
-            // The last roll has renamed `NEWEST` without a sync. No record depends on that name.
+        if self.state.lock().stats.rolls > 0 {
+            // Make the last rename of the file `NEWEST` durable. Ignore a failure, because no
+            // record depends on it.
             _ = self.disk.sync_dir();
         }
-        outcome
+        Ok(())
+    }
+
+    /// Returns the first error. Keeps waiting after it, so that no write is in flight when the lock
+    /// file is released.
+    fn sync_staged(&self) -> Result<(), WriteError> {
+        let mut outcome = Ok(());
+        loop {
+            let mut state = self.state.lock();
+            if let Some(poison) = &state.poison {
+                outcome = outcome.and(Err(poison.clone()));
+            }
+            let is_last = state.queue.is_empty() && state.in_flight.is_none();
+            let Some(group) = state.sync_group() else { return outcome };
+            drop(state);
+
+            outcome = outcome.and(self.wait(&group));
+            // The sync of a deleted segment fails each time, so the last one is not repeated.
+            if is_last {
+                return outcome;
+            }
+        }
+    }
+
+    fn append_mark(&self) -> Result<(), WriteError> {
+        let mark = self.state.lock().stage_mark();
+        match mark.map_or(Ok(()), |group| self.wait(&group)) {
+            // All records are durable, so a Mark that was not written is not an error.
+            Err(error) if error.is_definite() => Ok(()),
+            outcome => outcome,
+        }
     }
 }
 
@@ -116,8 +133,8 @@ impl<D: Disk> Drop for Shared<D> {
             return;
         }
 
-        // On a full disk, a write first rewrites acknowledged records in place. A power cut could
-        // tear them, which is a greater risk than a missing Mark.
+        // Recovery had no room to copy this segment, so a Mark would first rewrite acknowledged
+        // records in place. A power cut could tear them, which is worse than a missing Mark.
         if state.segments.active.doubtful.is_some() {
             return;
         }
