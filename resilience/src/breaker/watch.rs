@@ -1,7 +1,7 @@
 //! Calls that end without a result: they panic, or are dropped while the callee hangs.
 //!
-//! A caller may drop a call for reasons of its own. A dropped call therefore fails only if it has
-//! waited for `Config::hung_after`, and no other call has succeeded meanwhile.
+//! A caller may drop a call for reasons of its own. A dropped call therefore counts as a failure
+//! only if it has waited for `Config::hung_after`, and no other call has succeeded meanwhile.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -18,11 +18,11 @@ use crate::sync::{AtomicU64, Ordering};
 pub(super) struct Watch {
     since: Instant,
     /// The value of `SuccessEpoch` at that time.
-    successes: u64,
+    epoch: u64,
 }
 
-/// Tells whether a call has succeeded since a watch began. A watch sets the lowest bit, and the
-/// next success increments the number. Later successes find it even, and need no write.
+/// Tells whether a call has succeeded since a watch began. The number is odd while a call is
+/// watched, and the next success makes it even. Later successes therefore need no write.
 #[derive(Debug)]
 pub(super) struct SuccessEpoch(AtomicU64);
 
@@ -32,7 +32,7 @@ pub(super) struct Call<'a, O: Observer, N: Copy + Fn() -> Instant> {
     ticket: Ticket,
     now: N,
     watch: Option<Watch>,
-    /// Whether the call waits between two polls. A panic then comes from other code of its task.
+    /// True between two polls. A panic at that time is not the callee's.
     is_suspended: bool,
 }
 
@@ -50,12 +50,20 @@ impl SuccessEpoch {
             _ = self.0.compare_exchange(current, current + 1, relaxed, relaxed);
         }
     }
+
+    /// Returns the current epoch, which the next success will end.
+    fn begin_watch(&self) -> u64 {
+        self.0.fetch_or(1, Ordering::Relaxed) | 1
+    }
+
+    fn has_ended(&self, epoch: u64) -> bool {
+        self.0.load(Ordering::Relaxed) != epoch
+    }
 }
 
 impl<O: Observer> CircuitBreaker<O> {
     pub(super) fn watch(&self, now: Instant) -> Watch {
-        let successes = self.successes.0.fetch_or(1, Ordering::Relaxed) | 1;
-        Watch { since: now, successes }
+        Watch { since: now, epoch: self.successes.begin_watch() }
     }
 
     /// Records the end of a call without a result.
@@ -68,15 +76,13 @@ impl<O: Observer> CircuitBreaker<O> {
         now: impl Fn() -> Instant,
     ) {
         let has_hung = watch.is_some_and(|watch| {
-            let has_succeeded = self.successes.0.load(Ordering::Relaxed) != watch.successes;
+            let has_succeeded = self.successes.has_ended(watch.epoch);
             !has_succeeded && now().saturating_duration_since(watch.since) >= self.rules.hung_after
         });
-        if has_hung || has_panicked {
-            self.finish(ticket, now, Some(true));
-        } else {
-            // The call says nothing about the callee.
-            self.finish(ticket, now, None);
-        }
+
+        // With `None`, the call counts neither as a failure nor as a success.
+        let has_failed = if has_hung || has_panicked { Some(true) } else { None };
+        self.finish(ticket, now, has_failed);
     }
 }
 
@@ -106,6 +112,7 @@ impl<'a, O: Observer, N: Copy + Fn() -> Instant> Call<'a, O, N> {
     /// Records the result.
     #[inline]
     pub(super) fn end(self, failed: bool) {
+        // Skip `Drop`, which would record the call again.
         let this = mem::ManuallyDrop::new(self);
         this.breaker.finish(this.ticket, this.now, Some(failed));
     }

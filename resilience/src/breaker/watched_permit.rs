@@ -16,11 +16,14 @@ pub struct WatchedPermit<T: Timer, O: Observer = ()> {
     timer: T,
     /// `None` while the callee owes no answer.
     watch: Option<Watch>,
+    /// True between two polls of the call. A panic at that time is not the callee's.
+    is_suspended: bool,
 }
 
 impl<T: Timer, O: Observer> WatchedPermit<T, O> {
     pub(crate) fn acquire(breaker: &Arc<CircuitBreaker<O>>, timer: T) -> Result<Self, Rejected> {
-        Ok(Self { permit: breaker.acquire_owned(timer.now())?, timer, watch: None })
+        let permit = breaker.acquire_owned(timer.now())?;
+        Ok(Self { permit, timer, watch: None, is_suspended: false })
     }
 
     /// Measures the call from now on, and not from when the permit was acquired. If the state has
@@ -39,6 +42,10 @@ impl<T: Timer, O: Observer> WatchedPermit<T, O> {
     pub(crate) fn begin(mut self) -> Self {
         self.watch = Some(self.permit.breaker.watch(self.timer.now()));
         self
+    }
+
+    pub(crate) const fn set_suspended(&mut self, is_suspended: bool) {
+        self.is_suspended = is_suspended;
     }
 
     /// Records whether the call has failed. `None` means that it says nothing about the callee.
@@ -78,7 +85,7 @@ impl<T: Timer, O: Observer> Drop for WatchedPermit<T, O> {
         if self.watch.is_some()
             && let Some(ticket) = self.permit.ticket.take()
         {
-            let has_panicked = std::thread::panicking();
+            let has_panicked = std::thread::panicking() && !self.is_suspended;
             self.permit
                 .breaker
                 .finish_dropped(ticket, self.watch, has_panicked, || self.timer.now());

@@ -50,7 +50,8 @@ pin_project! {
 type Permit = WatchedPermit<AnyTimer, AnyObserver>;
 
 impl<F> ResponseFuture<F> {
-    pub(super) const fn admitted(call: F, permit: Option<Permit>) -> Self {
+    pub(super) const fn admitted(call: F, mut permit: Option<Permit>) -> Self {
+        set_suspended(&mut permit, true);
         Self { state: State::Admitted { call, permit }, quota: None }
     }
 
@@ -88,7 +89,9 @@ fn poll_call<B, E>(
 ) -> Poll<Result<Response<ResponseBody<B>>, E>> {
     // If the call panics, the permit is dropped while the thread unwinds.
     let mut permit = slot.take();
+    set_suspended(&mut permit, false);
     let Poll::Ready(result) = call.poll(cx) else {
+        set_suspended(&mut permit, true);
         *slot = permit;
         return Poll::Pending;
     };
@@ -110,6 +113,12 @@ fn poll_call<B, E>(
 
     let wrap = |body| ResponseBody { inner: Some(body), permit };
     Poll::Ready(result.map(|response| response.map(wrap)))
+}
+
+const fn set_suspended(permit: &mut Option<Permit>, is_suspended: bool) {
+    if let Some(permit) = permit {
+        permit.set_suspended(is_suspended);
+    }
 }
 
 impl<B> Default for ResponseBody<B> {

@@ -1,7 +1,7 @@
 //! The futures that wait for a limit, in one queue for each key.
 //!
-//! Only the first future of a queue sleeps until the quota allows its call. `Gcra::reserve` would
-//! also keep the order, but a dropped future could not always return its reservation.
+//! Only the first future of a queue sleeps until the quota allows its call. Reserving quota in
+//! advance would also be fair, but a cancelled future could not always give it back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use crate::sync::{AtomicU64, Mutex, Ordering};
 #[derive(Debug)]
 pub(super) struct Queues {
     by_key: Mutex<BTreeMap<u64, Queue>>,
-    /// The number of waiting futures. While it is 0, new callers skip the lock.
-    waiters: AtomicU64,
+    /// The number of waiting futures of all keys. While it is 0, new callers skip the lock.
+    total_waiters: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -35,12 +35,12 @@ struct Waiter<'a> {
 
 impl Queues {
     pub(super) fn new() -> Self {
-        Self { by_key: Mutex::new(BTreeMap::new()), waiters: AtomicU64::new(0) }
+        Self { by_key: Mutex::new(BTreeMap::new()), total_waiters: AtomicU64::new(0) }
     }
 
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
-        self.waiters.load(Ordering::Relaxed) == 0
+        self.total_waiters.load(Ordering::Relaxed) == 0
     }
 
     /// Waits for the earlier futures of `key`, and then until `check` succeeds.
@@ -51,7 +51,7 @@ impl Queues {
         check: impl Fn() -> Result<(), NotUntil>,
     ) {
         let waiter = self.join(key);
-        // If the queue is full, this future still waits for the quota, but in no particular order.
+        // Ignore the error of a full queue: this future then waits for the quota out of order.
         let _turn = waiter.turns.enter(&clock.timer, None).await;
         while let Err(not_until) = check() {
             clock.sleep(not_until.wait().unwrap_or_default()).await;
@@ -59,10 +59,10 @@ impl Queues {
     }
 
     fn join(&self, key: u64) -> Waiter<'_> {
-        self.waiters.fetch_add(1, Ordering::Relaxed);
+        self.total_waiters.fetch_add(1, Ordering::Relaxed);
         let mut by_key = self.by_key.lock();
         let queue = by_key.entry(key).or_insert_with(|| {
-            let turns = Bulkhead::new(1, u16::MAX).expect("one slot is valid");
+            let turns = Bulkhead::new(1, ORDERED_WAITERS_MAX).expect("one slot is valid");
             Queue { turns: Arc::new(turns), waiters: 0 }
         });
         queue.waiters += 1;
@@ -72,7 +72,7 @@ impl Queues {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        self.queues.waiters.fetch_sub(1, Ordering::Relaxed);
+        self.queues.total_waiters.fetch_sub(1, Ordering::Relaxed);
         let mut by_key = self.queues.by_key.lock();
         let queue = by_key.get_mut(&self.key).expect("this waiter has kept the queue");
         queue.waiters -= 1;
@@ -81,3 +81,6 @@ impl Drop for Waiter<'_> {
         }
     }
 }
+
+/// The most futures of one key that keep their order. A bulkhead has no longer queue.
+const ORDERED_WAITERS_MAX: u16 = u16::MAX;

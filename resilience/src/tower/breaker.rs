@@ -42,6 +42,10 @@ impl<T: Timer + Clone, F: Clone, O: Observer> Gate for BreakerLayer<T, F, O> {
     fn begin(&self, permit: Self::Leave) -> Result<Self::Leave, Rejected> {
         permit.renew().map(WatchedPermit::begin)
     }
+
+    fn set_suspended(&self, permit: &mut Self::Leave, is_suspended: bool) {
+        permit.set_suspended(is_suspended);
+    }
 }
 
 impl<T, F, O, V, E> Judge<V, E> for BreakerLayer<T, F, O>

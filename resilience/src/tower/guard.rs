@@ -33,6 +33,12 @@ pub trait Gate: Clone {
     fn begin(&self, leave: Self::Leave) -> Result<Self::Leave, Rejected> {
         self.enter(Some(leave))
     }
+
+    /// Called with `false` before each poll of the call, and with `true` while the call waits. If
+    /// the leave is dropped by a panic, this tells whether the call itself has panicked.
+    fn set_suspended(&self, leave: &mut Self::Leave, is_suspended: bool) {
+        _ = (leave, is_suspended);
+    }
 }
 
 /// A [`Gate`] that receives the results of its calls. Implement this trait for each gate; the
@@ -156,9 +162,10 @@ where
     fn call(&mut self, request: R) -> Self::Future {
         let entered = self.leave.take().unwrap_or_else(|| self.gate.enter(None));
         let state = match entered.and_then(|leave| self.gate.begin(leave)) {
-            Ok(leave) => {
+            Ok(mut leave) => {
                 self.is_reserved = false;
                 let call = self.inner.call(request);
+                self.gate.set_suspended(&mut leave, true);
                 State::Begun { call, gate: self.gate.clone(), leave: Some(leave) }
             }
             Err(rejected) => {
@@ -182,14 +189,14 @@ where
             StateOf::Refused { rejected } => Poll::Ready(Err(Error::Rejected(*rejected))),
             StateOf::Begun { call, gate, leave } => {
                 // If the call panics, the leave is dropped while the thread unwinds.
-                let held = leave.take();
+                let Some(mut held) = leave.take() else { return call.poll(cx) };
+                gate.set_suspended(&mut held, false);
                 let Poll::Ready(result) = call.poll(cx) else {
-                    *leave = held;
+                    gate.set_suspended(&mut held, true);
+                    *leave = Some(held);
                     return Poll::Pending;
                 };
-                if let Some(leave) = held {
-                    gate.end(leave, &result);
-                }
+                gate.end(held, &result);
                 Poll::Ready(result)
             }
         }

@@ -159,6 +159,19 @@ fn a_breaker_counts_calls_that_hang_or_panic() {
     time_out(&time, 1_000 * MILLI, call(false), || {});
     assert_eq!(breaker.snapshot().counts.failed, 1);
 
+    // The caller panics, before and after the first poll.
+    for is_polled in [false, true] {
+        let caller = || {
+            let mut waiting = pin!(call(false));
+            if is_polled {
+                assert!(waiting.as_mut().now_or_never().is_none());
+            }
+            panic!("on purpose");
+        };
+        assert!(catch_unwind(AssertUnwindSafe(caller)).is_err());
+        assert_eq!(breaker.snapshot().counts.failed, 1);
+    }
+
     // An executor catches the panic, and drops the future afterwards.
     let mut panicking = pin!(call(true));
     assert!(catch_unwind(AssertUnwindSafe(|| panicking.as_mut().now_or_never())).is_err());

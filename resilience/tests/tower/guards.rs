@@ -218,6 +218,22 @@ fn a_call_that_is_dropped_after_it_has_hung_opens_the_breaker() {
 }
 
 #[test]
+fn a_panic_of_the_caller_is_no_failure_of_the_callee() {
+    let time = VirtualTime::new();
+    let (guard, breaker) = breaker(&time);
+    let mut service = guard.layer(probe(&time, &[(5_000, Ok(1))]).0);
+    assert!(is_ready(&mut service));
+
+    let caller = || {
+        let mut waiting = Box::pin(service.call(1));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        panic!("on purpose");
+    };
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(caller)).is_err());
+    assert!(breaker.acquire(time.now()).is_ok());
+}
+
+#[test]
 fn a_permit_is_invalid_after_a_change_of_state() {
     let time = VirtualTime::new();
     let (guard, breaker) = breaker(&time);
