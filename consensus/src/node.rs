@@ -17,10 +17,10 @@ use quorate_transport::{CallError, CommandError, DriveError, Driver, Handle, dri
 use self::application::Machine;
 pub use self::error::{StopError, WriteError};
 use self::identity::Fenced;
-use crate::Membership;
 use crate::raft::{
     self, Answer, ConfigError, OpenError, Query, Raft, ReadError, Record, RestoreError,
 };
+use crate::{Membership, Term};
 
 /// A handle of a Raft node that applies commands `C` to a state `S`, and answers each with an `A`.
 /// Cheap to clone.
@@ -33,12 +33,17 @@ use crate::raft::{
 /// heartbeats. `quorate::Node::over` forwards and deduplicates writes, and gives the state a
 /// thread.
 ///
+/// The transport must carry frames of a little more than 1 MiB, or a large write blocks all later
+/// ones. For smaller frames, lower `max_proposal_bytes`, `max_append_bytes` and
+/// `snapshot_chunk_bytes` in [`NodeConfig::raft`].
+///
 /// # Changing the members
 ///
 /// Start a new node with a new id, the name of the cluster, and the original founders, which do not
 /// include it. Then pass `Change::Add` to [`Raft::change_membership`] at the leader, through
-/// [`with`](Self::with). Replace a node that has [lost its storage](crate::raft#forgotten-entries)
-/// in the same way, with `Change::Replace`.
+/// [`with`](Self::with). To replace a node that has
+/// [lost its storage](crate::raft#forgotten-entries), pass `Change::AddLearner` instead, and
+/// `Change::Replace` once the new node has caught up.
 ///
 /// # Invariants
 ///
@@ -61,7 +66,8 @@ pub struct NodeConfig {
     pub founders: Membership,
     /// The id, the timeouts and the limits of the node.
     pub raft: raft::Config,
-    /// The seed of the election timeouts, for a simulation. Default: `None`, which draws one.
+    /// The seed of the election timeouts, for a simulation. Default: `None`, which draws one, and
+    /// takes the [first term](crate::raft#forgotten-entries) from the wall clock.
     pub seed: Option<u64>,
     /// The number of writes that may wait for their answers. Default: 65,536.
     pub max_writes: usize,
@@ -84,12 +90,16 @@ impl NodeConfig {
     fn open(&self, storage: &impl Storage<Record>, now: Instant) -> Result<Raft, OpenError> {
         self.check().map_err(RestoreError::from)?;
         #[expect(clippy::disallowed_methods, reason = "a simulation passes a seed")]
-        let seed = self.seed.unwrap_or_else(system::random);
+        let (seed, time_nanos) = match self.seed {
+            Some(seed) => (seed, now.as_nanos()),
+            None => (system::random(), system::wall().0),
+        };
         let is_founder = self.founders.contains(self.raft.id);
         let members = if is_founder { self.founders.clone() } else { Membership::default() };
 
         let mut raft = Raft::open(self.raft.clone(), members.clone(), storage, seed, now)?;
         raft.claim(self.owner_id(), &members)?;
+        raft.set_first_term(Term(Duration::from_nanos(time_nanos).as_secs()));
         Ok(raft)
     }
 
@@ -115,8 +125,9 @@ where
     /// that runs it on any executor.
     ///
     /// `apply` runs on every node, and again after a restart, so it must be deterministic and have
-    /// no side effects. The future ends when the transport is closed, or with a [`StopError`].
-    /// Dropping it is as safe as a crash.
+    /// no side effects. If it panics, so does the future of each node, until you run a corrected
+    /// program. The future ends when the transport is closed, or with a [`StopError`]. Dropping it
+    /// is as safe as a crash.
     ///
     /// # Errors
     ///
@@ -200,6 +211,7 @@ where
     }
 
     /// Waits until this node knows a leader, and returns its id. That node may have failed since.
+    /// A node that is no member hears of no leader.
     ///
     /// # Errors
     ///
@@ -211,6 +223,7 @@ where
 
     /// Runs `command` on the core, for example [`Raft::status`] or [`Raft::change_membership`].
     /// Commands go through [`write`](Self::write), which checks that every node can decode them.
+    /// A panic of `command` stops the node, because it may have changed the core.
     ///
     /// # Errors
     ///

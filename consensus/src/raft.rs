@@ -195,6 +195,8 @@ pub struct Raft {
     /// Whether the node itself looks for signs of an emptied or rolled back storage. Otherwise,
     /// that is the job of its owner.
     detects_amnesia: bool,
+    /// The lowest term in which this node campaigns.
+    first_term: Term,
     /// When this node campaigns, unless a leader contacts it first.
     election_at: Instant,
     election_timeouts: Timeouts,
@@ -437,10 +439,9 @@ impl Protocol for Raft {
 
     fn handle_message(&mut self, now: Instant, from: NodeId, message: Message) {
         self.observe(now);
-        let Message { term, body } = message;
-        let is_later_term = term > self.hard_state.term;
+        let is_later_term = message.term > self.hard_state.term;
 
-        if from == self.config.id || (is_later_term && self.is_outsider(from, &body)) {
+        if from == self.config.id || (is_later_term && self.is_outsider(from, &message.body)) {
             // A removed node must not disrupt the cluster with its higher term.
             self.stats.ignored_strangers += 1;
             return;
@@ -455,11 +456,16 @@ impl Protocol for Raft {
             self.stats.dropped_over_limit += 1;
             return;
         }
-        if term < self.hard_state.term {
-            self.reply_to_stale(from, &body);
+        if message.term < self.hard_state.term {
+            self.reply_to_stale(from, &message.body);
+            return;
+        }
+        if self.check_for_fork(from, &message) {
+            self.stats.ignored_nonsense += 1;
             return;
         }
 
+        let Message { term, body } = message;
         self.check_for_amnesia(&body, is_later_term);
         if self.ignores_for_amnesia(&body) {
             self.stats.ignored_stale += 1;

@@ -99,7 +99,7 @@ pub enum ChangeError {
         lag: u64,
     },
     /// The node is not a member, or does not have the role that the change requires.
-    #[error("{0} does not have the role that the change requires")]
+    #[error("{0} does not have the role that the change requires: add a new node as a learner")]
     Unknown(NodeId),
     /// The change would make a witness a full member, or a full member a witness. The log of a
     /// witness lacks the payloads. Remove the node, and add one with a new id.

@@ -232,6 +232,9 @@ impl<S: Default + Send + Wire, C: Wire, A: Send> Application<Raft> for Machine<S
                 let outcome = self.begin_snapshot(raft, now);
                 self.stop_if_failed(outcome);
             }
+            Event::Forked { entry, leader } => {
+                self.stop_if_failed(Err(StopError::Forked { entry, leader }));
+            }
             // Fail waiting writes with `Unknown`: a deposed leader may never learn their outcome.
             Event::RoleChanged { .. } if raft.status().role != Role::Leader => self.writers.clear(),
             Event::LeaderChanged { leader: Some(leader), .. } => {

@@ -1,11 +1,11 @@
 //! The errors of a running node.
 
-use quorate_core::{Certainty, DecodeError};
+use quorate_core::{Certainty, DecodeError, NodeId};
 use quorate_transport::{CommandError, DriveError};
 use thiserror::Error;
 
-use crate::Index;
 use crate::raft::ProposeError;
+use crate::{Index, LogId};
 
 /// Why a write has no answer. Except after [`Unknown`](Self::Unknown), its command is never
 /// applied.
@@ -46,6 +46,18 @@ pub enum StopError {
     /// has all commands.
     #[error("the state does not round-trip: correct its `Wire`")]
     NoRoundTrip(#[source] DecodeError),
+    /// Other nodes have lost their storages, and have elected a leader without an acknowledged
+    /// write. This storage is unchanged, and may be the only one that has the write.
+    #[error(
+        "the leader {leader} lacks the committed entry {entry}, because storages were emptied or \
+         rolled back: restore those, or replace this node to give up its writes"
+    )]
+    Forked {
+        /// An entry that is committed on this node.
+        entry: LogId,
+        /// The leader that lacks it.
+        leader: NodeId,
+    },
 }
 
 impl Certainty for WriteError {

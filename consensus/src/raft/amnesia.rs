@@ -2,7 +2,9 @@
 //!
 //! These rules apply only with `detects_amnesia`. See "Forgotten entries" in `manual.md`.
 
-use super::{Body, Event, HardState, Raft};
+use quorate_core::NodeId;
+
+use super::{Body, Event, HardState, Message, Raft};
 use crate::{Index, LogId, Membership, Quorum as _, Term};
 
 impl Raft {
@@ -27,6 +29,22 @@ impl Raft {
             self.set_hard_state(HardState { is_log_lost: true, ..self.hard_state });
             self.outputs.event(Event::LogLost { from: self.commit_index.next() });
         }
+    }
+
+    /// Reports a fork if `message` shows that its sender, a leader, lacks an entry that is committed
+    /// here. Returns whether it does.
+    pub(super) fn check_for_fork(&mut self, leader: NodeId, message: &Message) -> bool {
+        if !self.detects_amnesia {
+            return false;
+        }
+        let Some(term) = self.log.term_at(self.commit_index) else { return false };
+
+        let entry = LogId { term, index: self.commit_index };
+        let has_forked = message.leader_lacks(entry);
+        if has_forked {
+            self.outputs.event(Event::Forked { entry, leader });
+        }
+        has_forked
     }
 
     /// Returns whether to drop `body`. Call it after `check_for_amnesia`.

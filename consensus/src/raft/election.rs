@@ -279,7 +279,7 @@ impl Raft {
     /// Enters the next term, and votes for this node. Returns `false` if there is no next term.
     pub(super) fn become_candidate(&mut self, kind: VoteKind, prepare: Option<Prepare>) -> bool {
         let Some(term) = self.hard_state.term.0.checked_add(1) else { return false };
-        self.enter_term(Term(term), Some(self.config.id));
+        self.enter_term(Term(term).max(self.first_term), Some(self.config.id));
         self.reset_election_timer();
         self.set_state(State::Campaign(Box::new(Campaign {
             kind,

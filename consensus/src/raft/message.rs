@@ -236,6 +236,32 @@ pub enum Appended {
     },
 }
 
+impl Message {
+    /// Returns whether this message shows that the log of its sender, a leader, lacks `entry`. If
+    /// that entry is committed, storages have lost data, and the history has *forked*.
+    #[must_use]
+    pub fn leader_lacks(&self, entry: LogId) -> bool {
+        // Terms never fall along a log, so the entries of a message bound those around them.
+        let excludes_entry = |id: LogId| {
+            let is_too_new = id.index <= entry.index && id.term > entry.term;
+            let is_too_old = id.index >= entry.index && id.term < entry.term;
+            is_too_new || is_too_old
+        };
+        match &self.body {
+            Body::Append { previous, entries, .. } => {
+                excludes_entry(*previous) || entries.iter().map(Entry::id).any(excludes_entry)
+            }
+            Body::Install { meta, .. } => excludes_entry(meta.last),
+            // A leader sends these only if the entry at its commit index is of its own term.
+            Body::Heartbeat { commit_index: index, echo: 1.., .. }
+            | Body::ReadReply { index: Some(index), .. } => {
+                excludes_entry(LogId { term: self.term, index: *index })
+            }
+            _ => false,
+        }
+    }
+}
+
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} term={}{}", self.body.name(), self.term, self.body)

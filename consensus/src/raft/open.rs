@@ -84,6 +84,15 @@ impl Raft {
         }
     }
 
+    /// Makes a blank node campaign in `term` instead of term 1. If emptied nodes begin the cluster
+    /// again, a later `term` keeps their entries from getting the ids of earlier ones.
+    #[cfg(feature = "driver")]
+    pub(crate) fn set_first_term(&mut self, term: crate::Term) {
+        if self.is_blank() {
+            self.first_term = term;
+        }
+    }
+
     /// Ties the records to `owner`, a number of 31 bits other than 0. It is kept in the upper half
     /// of the generation, which every storage preserves. `members` are those given to `open`.
     #[cfg(feature = "driver")]

@@ -7,7 +7,7 @@ use quorate_core::{NodeId, OutputOf};
 
 use super::message::write_entries;
 use super::{Raft, ReadError, ReadId, Role, SnapshotMeta, TransferError, TransferId};
-use crate::{Entry, Index, Term};
+use crate::{Entry, Index, LogId, Term};
 
 /// An action that a [`Raft`] asks its driver to carry out.
 pub type Output = OutputOf<Raft>;
@@ -98,6 +98,15 @@ pub enum Event {
     },
     /// The lost entries were restored, and this node votes again.
     LogRefilled,
+    /// A leader lacks an entry that is committed here, because storages were emptied or rolled
+    /// back. The message was ignored. Stop this node: its state may differ from that of its peers.
+    /// Only a node from [`Raft::open`] reports this.
+    Forked {
+        /// The committed entry.
+        entry: LogId,
+        /// The leader that lacks it.
+        leader: NodeId,
+    },
 }
 
 impl fmt::Display for Delivery {
@@ -137,6 +146,7 @@ impl fmt::Display for Event {
                 write!(f, "PeerChanged {node} {}", if *is_heard { "heard" } else { "silent" })
             }
             Self::SnapshotDue { at } => write!(f, "SnapshotDue at={at}"),
+            Self::Forked { entry, leader } => write!(f, "Forked: {leader} lacks {entry}"),
             Self::LogLost { from } => write!(f, "LogLost from={from}"),
             Self::LogRefilled => f.write_str("LogRefilled"),
         }

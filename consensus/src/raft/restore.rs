@@ -253,6 +253,7 @@ impl Raft {
             rebuild_to: None,
             doubt: None,
             detects_amnesia: false,
+            first_term: Term(1),
             election_at: now,
             election_timeouts,
             memberships,

@@ -131,6 +131,55 @@ async fn restore_a_deposed_leader(uncommitted: usize, has_new_term: bool) {
     assert_eq!(cluster.sum(deposed).await, 6);
 }
 
+/// Begins the cluster again on the emptied storages of `ids`, and writes other commands.
+async fn begin_again(cluster: &mut Cluster, ids: [NodeId; 2]) {
+    for id in ids {
+        cluster.start(id, MemoryStore::new());
+    }
+    assert_eq!(cluster.node(cluster.leader().await).write(7).await, Ok(7));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_intact_node_never_serves_another_history_than_an_emptied_majority() {
+    for has_snapshot in [false, true] {
+        let (mut cluster, stores, [leader, second, intact]) = settled().await;
+        for _ in 0..if has_snapshot { 50 } else { 0 } {
+            cluster.node(leader).write(1).await.unwrap();
+        }
+        sleep(LONG).await;
+        for id in IDS {
+            cluster.kill(id).await;
+        }
+
+        begin_again(&mut cluster, [leader, second]).await;
+        cluster.start(intact, stores[intact.0 as usize].clone());
+        sleep(LONG).await;
+
+        // After a restart, only a snapshot shows that entries were committed.
+        if has_snapshot {
+            let task = cluster.nodes[intact.0 as usize].take().unwrap().task;
+            let stopped = timeout(LONG, task).await.unwrap().unwrap();
+            assert!(matches!(stopped, Err(StopError::Forked { .. })), "{stopped:?}");
+        } else {
+            assert_eq!(cluster.sum(intact).await, 7);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_store_on_a_disk_refuses_a_second_run_without_a_panic() {
+    let data = tempfile::tempdir().unwrap();
+    let (store, _) = RaftStore::open(data.path(), quorate_wal::Config::default()).unwrap();
+    let mut cluster = Cluster { members: Membership::of([NodeId(0)]), ..Cluster::new() };
+    cluster.start(NodeId(0), store.clone());
+    cluster.node(cluster.leader().await).write(5).await.unwrap();
+    cluster.kill(NodeId(0)).await;
+
+    cluster.start(NodeId(0), store);
+    let stopped = cluster.nodes[0].take().unwrap().task.await.unwrap().unwrap_err();
+    assert!(format!("{stopped:?}").contains("open it again"), "{stopped:?}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn no_change_makes_a_founder_necessary_that_has_never_started() {
     let mut cluster = Cluster::new();

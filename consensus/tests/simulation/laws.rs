@@ -386,6 +386,7 @@ impl<S: RaftStorage> Law<Cluster<S>> for RaftLaws {
     fn told(&mut self, _: &Node<Cluster<S>>, event: &Event) -> Result<(), String> {
         match event {
             Event::LogLost { .. } => _ = self.seen.insert("log lost"),
+            Event::Forked { .. } => return Err(format!("{event}, although no storage was lost")),
             Event::LogRefilled => _ = self.seen.insert("log refilled"),
             _ => {}
         }

@@ -29,7 +29,7 @@ pub use crate::engine::node::remote::admit_command;
 pub use crate::engine::node::start::fitted_log_config;
 pub use crate::engine::protocol::calls::ADMIN_QUERY;
 pub use crate::engine::protocol::relay::{
-    CopyMessage, Fetch, Piece, PieceRequest, TrialResult, has_entries, leader_lacks,
+    CopyMessage, Fetch, Piece, PieceRequest, TrialResult, has_entries,
 };
 pub use crate::engine::server::Server;
 pub use crate::engine::server::directory::{

@@ -4,7 +4,6 @@
 //! the entry, while no node that remembers the later state of that directory is running.
 
 use quorate::StopError;
-use quorate::internal::leader_lacks;
 use quorate_consensus::{LogId, raft};
 use quorate_core::NodeId;
 
@@ -20,7 +19,7 @@ impl Relay {
         message: &raft::Message,
     ) -> bool {
         let Some(entry) = self.required_commit(number, message) else { return false };
-        let has_forked = leader_lacks(message, entry);
+        let has_forked = message.leader_lacks(entry);
         if has_forked {
             self.actions.push_back(Action::Stop(StopError::Forked { entry, leader }));
         }

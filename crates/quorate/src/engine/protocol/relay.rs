@@ -85,7 +85,6 @@ pub(crate) use contacts::Contact;
 pub(crate) use content::Content;
 pub(crate) use copies::{COPY_WARNING, StoreFacts, StoreReport};
 pub use copies::{CopyMessage, Fetch, Piece, PieceRequest, StoreOrder};
-pub use forks::leader_lacks;
 pub(crate) use members::ChangeRequest;
 pub use message::Message;
 pub use message::TrialResult;

@@ -32,28 +32,10 @@ impl Relay {
             return false;
         }
 
-        let has_forked = leader_lacks(message, commit);
+        let has_forked = message.leader_lacks(commit);
         if has_forked {
             self.notify(Event::Forked { entry: commit, leader });
         }
         has_forked
-    }
-}
-
-/// Returns whether `message` shows that the log of its sender, a leader, lacks the entry `commit`.
-#[must_use]
-pub fn leader_lacks(message: &raft::Message, commit: LogId) -> bool {
-    // Terms never fall along a log, so the entries of a message bound those around them.
-    let excludes_commit = |id: LogId| {
-        let is_too_new = id.index <= commit.index && id.term > commit.term;
-        let is_too_old = id.index >= commit.index && id.term < commit.term;
-        is_too_new || is_too_old
-    };
-    match &message.body {
-        raft::Body::Append { previous, entries, .. } => {
-            excludes_commit(*previous) || entries.iter().map(Entry::id).any(excludes_commit)
-        }
-        raft::Body::Install { meta, .. } => excludes_commit(meta.last),
-        _ => false,
     }
 }
