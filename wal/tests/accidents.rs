@@ -215,3 +215,21 @@ fn closing_or_dropping_a_deleted_log_with_unsynced_records_ends() {
     assert!(matches!(outcome, Err(WriteError::NoSegment { .. })), "{outcome:?}");
     drop(deleted_log());
 }
+
+#[cfg(unix)]
+#[test]
+fn the_first_write_after_the_move_of_a_log_fails() {
+    for is_replaced in [false, true] {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("log");
+        let (wal, _) = Wal::open(&path, Config::default()).unwrap();
+        append(&wal, 1);
+        fs::rename(&path, root.path().join("moved")).unwrap();
+        if is_replaced {
+            drop(Wal::open(&path, Config::default()).unwrap());
+        }
+
+        let outcome = wal.append("lost").unwrap().wait();
+        assert!(matches!(outcome, Err(WriteError::NoSegment { .. })), "{outcome:?}");
+    }
+}

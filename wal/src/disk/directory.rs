@@ -67,6 +67,14 @@ struct SystemFile {
     is_writable: bool,
     /// Some network file systems report 0 links for every file.
     counts_links: bool,
+    /// The directory that had the file when it was opened, if the system can identify it.
+    folder: Option<FolderId>,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+struct FolderId {
+    device: u64,
+    inode: u64,
 }
 
 #[derive(Debug)]
@@ -322,7 +330,17 @@ impl File for DirectoryFile {
 impl SystemFile {
     fn new(path: PathBuf, file: fs::File, is_writable: bool) -> Self {
         let counts_links = !system::has_no_links(&file);
-        Self { path, file, is_writable, counts_links }
+        let folder = path.parent().and_then(|folder| FolderId::of(folder).ok());
+        Self { path, file, is_writable, counts_links, folder }
+    }
+
+    /// Returns whether the directory of the file is certainly no longer at its path.
+    fn is_moved(&self) -> bool {
+        let (Some(opened), Some(path)) = (self.folder, self.path.parent()) else { return false };
+        match FolderId::of(path) {
+            Ok(present) => present != opened,
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
     }
 
     /// Returns the file, if it was opened for writing.
@@ -362,7 +380,23 @@ impl File for SystemFile {
     }
 
     fn is_deleted(&self) -> bool {
-        self.counts_links && system::has_no_links(&self.file)
+        (self.counts_links && system::has_no_links(&self.file)) || self.is_moved()
+    }
+}
+
+impl FolderId {
+    #[cfg(unix)]
+    fn of(path: &Path) -> io::Result<Self> {
+        use std::os::unix::fs::MetadataExt as _;
+
+        let metadata = fs::metadata(path)?;
+        Ok(Self { device: metadata.dev(), inode: metadata.ino() })
+    }
+
+    /// Windows does not let a directory with open files be moved.
+    #[cfg(not(unix))]
+    fn of(_: &Path) -> io::Result<Self> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 

@@ -62,7 +62,7 @@ impl<D: Disk> Wal<D> {
 
 /// Returns the error of a write to a log that lacks the segment `name`.
 pub(crate) fn missing_error(name: Name) -> WriteError {
-    let source = io::Error::new(io::ErrorKind::NotFound, format!("{name} was deleted"));
+    let source = io::Error::new(io::ErrorKind::NotFound, format!("{name} was deleted or moved"));
     WriteError::NoSegment { source: Arc::new(source) }
 }
 
