@@ -161,9 +161,6 @@ impl Quota {
     /// Returns a quota that spreads the calls, so that no period has more than `cells`. Its small
     /// burst makes up for timers that fire late.
     const fn spread(self) -> Self {
-        if !self.is_per_period() {
-            return self;
-        }
         let slack = self.cells / 32;
         Self { cells: self.cells - slack, burst: slack + 1, per: self.per }
     }

@@ -196,6 +196,20 @@ fn the_quota_of_a_key_changes_from_call_to_call() {
 }
 
 #[test]
+fn a_waiting_call_of_a_key_needs_only_one_cell_beside_checks() {
+    let time = VirtualTime::new();
+    let limiter = KeyedRateLimiter::per_minute(120).with_timer(time.timer());
+    let started = time.now();
+    limiter.check_n("ada", 119).unwrap();
+    time.run(limiter.until_ready("ada"));
+    assert_eq!(time.now(), started);
+    assert!(limiter.check("ada").is_err(), "the waiting call has taken the last cell");
+
+    time.run(limiter.until_ready("ada"));
+    assert_eq!(time.now() - started, 500 * MILLI);
+}
+
+#[test]
 fn a_change_of_the_quota_gives_no_new_burst() {
     let limiter = KeyedRateLimiter::per_second(1).with_timer(VirtualTime::new().timer());
     let admitted = |calls, per_minute| {

@@ -50,7 +50,7 @@ impl RateLimitLayer {
     }
 
     /// Takes the quota of each request from `quota`, for example from the plan of its user. It may
-    /// change at any time: see [`KeyedRateLimiter::check_with`]. Default: that of the limiter.
+    /// change as [`KeyedRateLimiter::check_with`] describes. Default: that of the limiter.
     #[must_use]
     pub fn quota(mut self, quota: impl Fn(&Parts) -> Quota + Send + Sync + 'static) -> Self {
         self.tariff.quota = Arc::new(quota);

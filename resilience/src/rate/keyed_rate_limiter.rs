@@ -134,8 +134,12 @@ impl KeyedRateLimiter {
     }
 
     /// Like [`check_n`](Self::check_n), with a `quota` for this key, which may change from call to
-    /// call. The key keeps the fraction of its burst that it has used. Only quotas that differ in
-    /// the time to refill a burst, such as one per second and one per day, have separate buckets.
+    /// call. From one [`Quota::per_minute`] to another, the key keeps the fraction of its burst
+    /// that it has used.
+    ///
+    /// A key has one bucket for each time in which a burst refills, so a quota per second and one
+    /// per day do not interfere. With [`Quota::new`], change `cells` and `burst` by the same
+    /// factor, because a change of only one of them selects a new, full bucket.
     ///
     /// # Errors
     ///
@@ -152,9 +156,10 @@ impl KeyedRateLimiter {
     /// Waits until one call of `key` is admitted. The futures of a key wait in the order of their
     /// arrival, and a dropped one uses none of the quota.
     ///
-    /// Waiting keeps the limit of another service. With `per_second(10)`, the calls of a key are
-    /// spread evenly, so that no second has more than 10. Only a [`Quota`] whose burst differs from
-    /// its cells admits that burst at once.
+    /// Waiting keeps the limit of another service. With `per_second(10)`, the waiting calls of a
+    /// key are spread evenly, so that no second has more than 10 of them. Only a [`Quota`] whose
+    /// burst differs from its cells admits that burst at once. Waiting calls also use the bucket of
+    /// [`check`](Self::check).
     pub async fn until_ready(&self, key: impl Hash) {
         self.until_ready_with(key, self.shared.quota).await;
     }
@@ -162,10 +167,9 @@ impl KeyedRateLimiter {
     /// Like [`until_ready`](Self::until_ready), with a `quota` as for
     /// [`check_with`](Self::check_with).
     pub async fn until_ready_with(&self, key: impl Hash, quota: Quota) {
-        let Shared { limits, clock, queues, .. } = &*self.shared;
+        let Shared { clock, queues, .. } = &*self.shared;
         let hash = self.hash_of(key, quota);
-        let pace = limits.pace.of(quota.spread());
-        let check = || self.take(clock.now(), hash, pace, 1).map(drop);
+        let check = || self.check_waiting(hash, quota);
 
         // Without waiting futures, this call overtakes none.
         if !queues.is_empty() || check().is_err() {
@@ -175,10 +179,8 @@ impl KeyedRateLimiter {
 
     /// Blocks the thread until one call of `key` is admitted. Threads are admitted in any order.
     pub fn until_ready_blocking(&self, key: impl Hash) {
-        let Shared { quota, limits, clock, .. } = &*self.shared;
-        let hash = limits.hash_of(key);
-        let pace = limits.pace.of(quota.spread());
-        while let Err(not_until) = self.take(clock.now(), hash, pace, 1) {
+        let hash = self.shared.limits.hash_of(key);
+        while let Err(not_until) = self.check_waiting(hash, self.shared.quota) {
             sleep_blocking(not_until.wait().unwrap_or_default());
         }
     }
@@ -217,6 +219,19 @@ impl KeyedRateLimiter {
         } else {
             limits.hash_of((hash, refill))
         }
+    }
+
+    /// Takes one cell from the bucket with `hash`, for a caller that would wait for it.
+    fn check_waiting(&self, hash: u64, quota: Quota) -> Result<(), NotUntil> {
+        let Shared { limits, clock, .. } = &*self.shared;
+        let now = clock.now();
+        if quota.is_per_period() {
+            // A second bucket spreads the waiting calls. In the bucket of the checks, its small
+            // burst would let them starve until that bucket is almost full.
+            self.take(now, limits.hash_of((hash, "spread")), limits.pace.of(quota.spread()), 1)?;
+        }
+        self.take(now, hash, limits.pace.of(quota), 1)?;
+        Ok(())
     }
 
     /// Takes `cells` from the bucket with `hash`, and returns its new arrival.

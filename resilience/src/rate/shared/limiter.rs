@@ -50,7 +50,7 @@ pub struct SharedLimiter<T = SystemTimer> {
 
 impl SharedLimiter {
     /// Makes an exact limit, which refuses calls while the store is down. All instances of the
-    /// limit use the same `name`, and no other limit in the store does.
+    /// limit use the same `name` and `quota`, and no other limit in the store has that name.
     ///
     /// # Errors
     ///
