@@ -23,8 +23,11 @@ use crate::store::{Dotted, Entry, Store};
 /// cannot resurrect removed elements. A dropped copy leaves its drawn id to a later copy in the
 /// same process that has all of its changes. A value that is loaded, changed and stored in each
 /// request therefore grows with the processes and their concurrent requests, and not with all
-/// requests. A process remembers at least the last 250,000 ids. Clones of a virtual machine would
-/// share them, so take its snapshot before the first write, or pass new ids.
+/// requests. A write that is never stored costs one more id, since no later copy can know that it
+/// is lost: after a conflict, merge and store again instead of repeating the write.
+///
+/// A process remembers at least the last 250,000 ids. Clones of a virtual machine would share them,
+/// so take its snapshot before the first write, or pass new ids.
 ///
 /// Only the values of this crate implement this trait. A struct of several values implements
 /// [`Merge`](crate::Merge).

@@ -113,7 +113,7 @@ pub enum ConfigError {
     #[error("a name must have 1 to 255 bytes, and no line break or other control character")]
     Name,
     /// The name of the cluster is empty or too long.
-    #[error("the name of the cluster must have 1 to 255 bytes, such as `shop-production`")]
+    #[error("the name of the cluster is blank or has more than 255 bytes: use one like `shop`")]
     ClusterName,
     /// The member can be reached from other machines, and would accept datagrams from anyone.
     #[error("anyone who reaches {0} could change the list: set `keyring`, or `trusts_network`")]
