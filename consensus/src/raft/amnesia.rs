@@ -31,8 +31,8 @@ impl Raft {
         }
     }
 
-    /// Reports a fork if `message` shows that its sender, a leader, lacks an entry that is committed
-    /// here. Returns whether it does.
+    /// Reports a fork if `message` shows that its sender, a leader, lacks an entry that is
+    /// committed here. Returns whether it does.
     pub(super) fn check_for_fork(&mut self, leader: NodeId, message: &Message) -> bool {
         if !self.detects_amnesia {
             return false;

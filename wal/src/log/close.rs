@@ -99,14 +99,17 @@ impl<D: Disk> Shared<D> {
         let mut outcome = Ok(());
         loop {
             let mut state = self.state.lock();
-            if let Some(poison) = &state.poison {
-                outcome = outcome.and(Err(poison.clone()));
+            if outcome.is_ok()
+                && let Some(poison) = &state.poison
+            {
+                outcome = Err(poison.clone());
             }
             let is_last = state.queue.is_empty() && state.in_flight.is_none();
             let Some(group) = state.sync_group() else { return outcome };
             drop(state);
 
-            outcome = outcome.and(self.wait(&group));
+            let settled = self.wait(&group);
+            outcome = outcome.and(settled);
             // The sync of a deleted segment fails each time, so the last one is not repeated.
             if is_last {
                 return outcome;
