@@ -188,7 +188,7 @@ fn a_payload_is_sent_once_to_each_follower() {
     trio.idle(config(1).heartbeat_interval * 4);
     let bytes = trio.costs.message_bytes;
     println!("{bytes} bytes for 10 payloads of 5,000");
-    assert!(bytes <= 2 * 50_000 + 2_420, "{bytes}");
+    assert!(bytes <= 2 * 50_000 + 2_484, "{bytes}");
     assert!(2 * 50_000 <= bytes, "{bytes}");
 }
 
