@@ -432,12 +432,11 @@ impl<R: Wire, D: Disk + 'static> Storage<R> for RecordStore<R, D> {
 
     fn append(&self, write: WriteId, record: R) -> Result<(), StorageError> {
         let mut pending = self.pending.lock();
-        if write == WriteId(1) && pending.last >= write {
-            // `replay` has not shown this core the records of the earlier one.
-            let advice = "the store has already served a core: drop all clones, and open it again";
-            return Err(StorageError::failed(io::Error::other(advice)));
-        }
-        assert_eq!(write.0, pending.last.0 + 1, "writes are numbered without gaps");
+        assert_eq!(
+            write.0,
+            pending.last.0 + 1,
+            "writes are numbered without gaps: to restart a core, open its store again"
+        );
         let record = pending.encode(&record);
         let mut wakers = Vec::new();
         if pending.is_dropped {

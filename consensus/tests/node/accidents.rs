@@ -166,20 +166,6 @@ async fn an_intact_node_never_serves_another_history_than_an_emptied_majority() 
     }
 }
 
-#[tokio::test]
-async fn a_store_on_a_disk_refuses_a_second_run_without_a_panic() {
-    let data = tempfile::tempdir().unwrap();
-    let (store, _) = RaftStore::open(data.path(), quorate_wal::Config::default()).unwrap();
-    let mut cluster = Cluster { members: Membership::of([NodeId(0)]), ..Cluster::new() };
-    cluster.start(NodeId(0), store.clone());
-    cluster.node(cluster.leader().await).write(5).await.unwrap();
-    cluster.kill(NodeId(0)).await;
-
-    cluster.start(NodeId(0), store);
-    let stopped = cluster.nodes[0].take().unwrap().task.await.unwrap().unwrap_err();
-    assert!(format!("{stopped:?}").contains("open it again"), "{stopped:?}");
-}
-
 #[tokio::test(start_paused = true)]
 async fn no_change_makes_a_founder_necessary_that_has_never_started() {
     let mut cluster = Cluster::new();
