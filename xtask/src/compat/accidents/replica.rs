@@ -89,7 +89,9 @@ pub(super) fn last_segment(trial: &mut Trial<'_, '_>) -> Result<String, String> 
     let last = segments_in(&log).pop().ok_or("n3 has no segment")?;
     fs::remove_file(&last).map_err(|error| files::describe(&last, &error))?;
     trial.start_nodes(&[2, 3])?;
-    trial.expect_report(3, &["accept_lost_records"])?;
+    trial.expect_report(3, &["the end of the log is missing"])?;
+
+    // Consent to a loss does not make it lead without those entries.
     trial.restart_with(3, "--accept-lost-records")?;
     trial.expect_report(3, &["the end of the log is missing"])?;
 
