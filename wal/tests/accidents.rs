@@ -8,12 +8,12 @@ use std::path::Path;
 use bytes::Bytes;
 use quorate_core::Disk as _;
 use quorate_sim::Disk;
+#[cfg(unix)]
+use quorate_wal::WriteError;
 use quorate_wal::data_dir::{DataDir, OWNER_LOCK};
 use quorate_wal::inspect::{self, Verdict};
 use quorate_wal::recovery::Why;
-use quorate_wal::{
-    Config, Durability, EntryLog, Index, OpenError, RecordStore, Recovery, Wal, WriteError,
-};
+use quorate_wal::{Config, Durability, EntryLog, Index, OpenError, RecordStore, Recovery, Wal};
 
 fn config() -> Config {
     let mut config = Config::default();

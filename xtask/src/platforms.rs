@@ -23,8 +23,9 @@ pub fn run(root: &Path) -> Result<(), String> {
         check.args(["--target", target]);
     }
 
-    // A check links nothing, so the C code of `ring` and `mimalloc` need not be compiled.
-    check.env("TARGET_CC", "true").env("TARGET_AR", root.join("xtask/empty-archive"));
+    // A check links nothing, so the C of `ring` and the C++ of `mimalloc` need not be compiled.
+    check.env("TARGET_CC", "true").env("TARGET_CXX", "true");
+    check.env("TARGET_AR", root.join("xtask/empty-archive"));
 
     expect(&format!("the check for {}", TARGETS.join(" or ")), &mut check)
 }

@@ -5,10 +5,15 @@ use std::path::{Path, PathBuf};
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
+#[cfg(unix)]
 use futures::future::join;
-use quorate_harness::wait_async::{ends, until};
+use quorate_harness::wait_async::ends;
+#[cfg(unix)]
+use quorate_harness::wait_async::until;
 use quorate_transactions::saga::message::describe;
-use quorate_transactions::workflow::{Error, Functions, Saga, StartError, StopError, Workflows};
+#[cfg(unix)]
+use quorate_transactions::workflow::Error;
+use quorate_transactions::workflow::{Functions, Saga, StartError, StopError, Workflows};
 use quorate_transport::Tokio;
 use tokio::runtime::Runtime;
 
