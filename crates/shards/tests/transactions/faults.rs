@@ -106,6 +106,15 @@ fn run_with_faults(seed: u64) {
     history.lock().has_ended = true;
     cluster.world.pass(4);
 
+    // A commit that ends after the scan has begun would look lost.
+    let have_clients_ended = || Arc::strong_count(&history) == 1;
+    for _ in 0..20 {
+        if !have_clients_ended() {
+            cluster.world.pass(1);
+        }
+    }
+    assert!(have_clients_ended(), "seed {seed}: a transaction does not end");
+
     let lists = cluster.world.run(cluster.nodes[&1].db.transact(async |t| scan(t).await)).unwrap();
     check(&history.lock().records, &lists, seed);
 }
