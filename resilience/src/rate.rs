@@ -135,17 +135,6 @@ impl Quota {
         self.burst
     }
 
-    /// Returns the nanoseconds in which an empty bucket refills. Quotas for which this is equal can
-    /// share a bucket: its debt is then the same fraction of each burst. With any other quota, the
-    /// debt of a daily limit could block a limit per second for a day.
-    fn refill_nanos(self) -> u64 {
-        if self.is_per_period() {
-            return self.per;
-        }
-        let nanos = (u128::from(self.per) * u128::from(self.burst)).div_ceil(self.cells.into());
-        u64::try_from(nanos).expect("a refill takes at most 500 days")
-    }
-
     /// Returns the one of both quotas that admits fewer cells in the long run.
     fn slower(self, other: Self) -> Self {
         let cells_in = |quota: Self, nanos: u64| u128::from(quota.cells) * u128::from(nanos);
@@ -200,6 +189,15 @@ impl From<KeyedError> for Rejected {
             KeyedError::Full => Self::new(Reason::RateLimited, None),
         }
     }
+}
+
+/// Returns the part of `new_whole` that `part` is of `old_whole`, rounded up.
+fn same_fraction(part: u64, old_whole: u64, new_whole: u64) -> u64 {
+    if part >= old_whole {
+        return new_whole;
+    }
+    let scaled = (u128::from(part) * u128::from(new_whole)).div_ceil(old_whole.into());
+    u64::try_from(scaled).expect("it is at most the new whole")
 }
 
 /// The longest time in which a full burst refills, in nanoseconds: 500 days.

@@ -93,6 +93,9 @@ fn a_key_can_have_its_own_quota() {
     assert_eq!(admitted(limiter.quota()), 0);
     assert_eq!(admitted(Quota::per_minute(3)), 3);
     assert_eq!(admitted(Quota::per_minute(2)), 0, "a change gives no new burst");
+    for (cells, burst) in [(2, 9), (3, 9), (1, 9), (1, 3), (1, 9)] {
+        assert_eq!(admitted(Quota::new(cells, 60 * SECOND, burst).unwrap()), 0, "{cells} {burst}");
+    }
 }
 
 #[test]

@@ -223,6 +223,27 @@ fn a_change_of_the_quota_gives_no_new_burst() {
 }
 
 #[test]
+fn a_key_keeps_its_used_fraction_if_only_the_rate_or_the_burst_changes() {
+    let time = VirtualTime::new();
+    let quota = |cells, burst| Quota::new(cells, Duration::from_secs(1), burst).unwrap();
+    let limiter = KeyedRateLimiter::new(quota(1, 20)).with_timer(time.timer());
+    let admitted =
+        |calls, quota| (0..calls).filter(|_| limiter.check_with("ada", quota, 1).is_ok()).count();
+    assert_eq!(admitted(10, quota(1, 20)), 10);
+    assert_eq!(admitted(5, quota(10, 20)), 5);
+    assert_eq!(admitted(100, quota(10, 40)), 10, "a quarter of the burst is left");
+
+    let adaptive: usize = (1..50).chain((1..50).rev()).map(|it| admitted(9, quota(it, 20))).sum();
+    assert_eq!(adaptive, 0);
+
+    // The debt of the slowest quota drains at the rate of the next one.
+    let rejected = limiter.check_with("ada", quota(100, 20), 1).unwrap_err();
+    assert_eq!(rejected.retry_after, Some(10 * MILLI));
+    time.advance(50 * MILLI);
+    assert_eq!(admitted(100, quota(100, 20)), 5);
+}
+
+#[test]
 fn the_addresses_of_one_client_share_a_quota() {
     let limiter = KeyedRateLimiter::per_minute(5).with_timer(VirtualTime::new().timer());
     let key = |address: &str| ClientKey::from(address.parse::<IpAddr>().unwrap());

@@ -96,23 +96,27 @@ impl Store for Limits {
 ///
 /// Durations are in ticks, 200 per microsecond. A request asks for `cells` tokens, each of which
 /// adds `cost` to the bucket's `debt`. The debt drains as time passes, and may not exceed
-/// `tolerance`. The row expires a minute or two after the largest possible debt has drained.
+/// `tolerance`. If that has changed, the debt keeps its fraction of it. The row expires a minute or
+/// two after the largest possible debt has drained.
 ///
 /// The update reads the clock again after it has locked the row. Otherwise timestamps could be out
 /// of order, and the same period would refill the bucket twice.
 const TAKE: &str = "
-    insert into {schema}.limits as bucket (key, updated_at_micros, debt, granted, expires_at)
-    select key, extract(epoch from clock_timestamp()) * 1000000, taken * cost, taken,
+    insert into {schema}.limits as bucket
+        (key, updated_at_micros, debt, tolerance, granted, expires_at)
+    select key, extract(epoch from clock_timestamp()) * 1000000, taken * cost, tolerance, taken,
         date_trunc('minute', clock_timestamp() + make_interval(secs => tolerance / 2e8 + 120))
     from request, least(cells, tolerance / cost) taken
     on conflict (key) do update
-    set expires_at = excluded.expires_at, (updated_at_micros, debt, granted) = (
-        select micros, owed + taken * cost, taken
+    set expires_at = excluded.expires_at, (updated_at_micros, debt, tolerance, granted) = (
+        select micros, owed + taken * cost, request.tolerance, taken
         from request,
             cast(extract(epoch from clock_timestamp()) * 1000000 as bigint) micros,
             greatest(micros - bucket.updated_at_micros, 0) elapsed,
-            greatest(least(bucket.debt, tolerance) - elapsed * 200, 0) owed,
-            least(cells, (tolerance - owed) / cost) taken)
+            coalesce(nullif(bucket.tolerance, 0), request.tolerance) former,
+            greatest(least(bucket.debt, former) - elapsed * 200, 0) rest,
+            cast(div(rest::numeric * request.tolerance + former - 1, former) as bigint) owed,
+            least(cells, (request.tolerance - owed) / cost) taken)
     returning granted, debt";
 
 /// The SQLSTATE class of failed logins.

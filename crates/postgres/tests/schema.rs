@@ -156,7 +156,7 @@ async fn a_schema_that_cannot_be_migrated_is_refused_with_the_missing_migration(
         .await;
     let url = lab.url().replace("postgres@", "guest@");
 
-    for applied in 1..4 {
+    for applied in 1..5 {
         let schema = format!("old_{applied}");
         let as_guest = async |migrates| {
             let adjust = |config: &mut Config| {

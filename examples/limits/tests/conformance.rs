@@ -22,11 +22,12 @@ async fn valkey_follows_the_rule() {
     assert_rule(store, async |key, next| {
         let mut swap = redis::cmd("GETSET");
         swap.arg([b"quorate:limit:1:", key].concat());
-        swap.arg(format!("{} {}", next.updated_at_micros, next.debt));
+        // Release 0.1.2 has stored no tolerance.
+        let bucket = format!("{} {} {}", next.updated_at_micros, next.debt, next.tolerance);
+        swap.arg(bucket.strip_suffix(" 0").unwrap_or(&bucket));
         // On a stalled machine, the key may have expired.
         let stored = swap.query::<Option<String>>(&mut connection).unwrap()?;
-        let (micros, debt) = stored.split_once(' ').unwrap();
-        Some(Bucket { updated_at_micros: micros.parse().unwrap(), debt: debt.parse().unwrap() })
+        Some(bucket_of(&stored))
     })
     .await;
 }
@@ -37,10 +38,11 @@ async fn postgres_follows_the_rule() {
     let database = database(&server.url("postgres")).await;
 
     assert_rule(database.limits().unwrap(), async |key, next| {
-        let swap = sqlx::query_as(SWAP).bind(key);
+        let swap = sqlx::query_scalar(SWAP).bind(key);
         let swap = swap.bind(next.updated_at_micros.cast_signed()).bind(next.debt.cast_signed());
-        let (micros, debt): (i64, i64) = swap.fetch_one(database.pool()).await.unwrap();
-        Some(Bucket { updated_at_micros: micros.cast_unsigned(), debt: debt.cast_unsigned() })
+        let swap = swap.bind(next.tolerance.cast_signed());
+        let stored: String = swap.fetch_one(database.pool()).await.unwrap();
+        Some(bucket_of(&stored))
     })
     .await;
 }
@@ -79,9 +81,12 @@ async fn assert_rule(
 
             let jump_bits = random.below(50);
             let jump = random.below(2 << jump_bits).cast_signed() - (1 << jump_bits);
+            // Doubles are exact only if a change of the quota scales by a power of two.
+            let halvings = u64::from(request.tolerance.trailing_zeros()).min(random.below(3));
             let next = Bucket {
                 updated_at_micros: now_micros.saturating_add_signed(jump),
                 debt: random.below(request.tolerance + request.tolerance / 8),
+                tolerance: random.below(2) * (request.tolerance >> halvings),
             };
             if let Some(stored) = swap(&request.key, next).await {
                 now_micros = stored.updated_at_micros;
@@ -95,7 +100,13 @@ async fn assert_rule(
     assert!(compared > 100);
 }
 
+fn bucket_of(stored: &str) -> Bucket {
+    let numbers = Vec::from_iter(stored.split(' ').map(|number| number.parse().unwrap()));
+    let [updated_at_micros, debt, tolerance] = numbers[..] else { panic!("{stored}") };
+    Bucket { updated_at_micros, debt, tolerance }
+}
+
 const SWAP: &str = "
-    update quorate.limits bucket set updated_at_micros = $2, debt = $3
+    update quorate.limits bucket set updated_at_micros = $2, debt = $3, tolerance = $4
     from quorate.limits former where bucket.key = sha256($1) and former.key = bucket.key
-    returning former.updated_at_micros, former.debt";
+    returning concat_ws(' ', former.updated_at_micros, former.debt, former.tolerance)";

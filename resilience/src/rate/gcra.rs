@@ -239,7 +239,7 @@ pub(super) struct Pace {
     /// How far one cell moves `arrival` forward.
     interval: u64,
     /// How far `arrival` may be ahead of the current time: one interval per cell of the burst.
-    tolerance: u64,
+    pub(super) tolerance: u64,
 }
 
 impl Pace {

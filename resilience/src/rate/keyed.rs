@@ -13,7 +13,7 @@ use quorate_core::Instant;
 use thiserror::Error;
 
 use super::gcra::Pace;
-use super::{NotUntil, Quota};
+use super::{NotUntil, Quota, same_fraction};
 use crate::ConfigError;
 use crate::config::within;
 use crate::sync::{AtomicU64, Mutex, Ordering};
@@ -83,13 +83,15 @@ impl<K: Hash + ?Sized> Keyed<K> {
         within("max_keys", max_keys, 1_u32, u32::MAX)?;
         let mut hasher = DefaultHasher::new();
         hasher.write_u64(seed);
+        let pace = Pace::new(quota);
+        let part = |_| Mutex::new(Part { usual_tolerance: pace.tolerance, ..Part::default() });
         Ok(Self {
-            pace: Pace::new(quota),
+            pace,
             hasher,
             max_keys: max_keys.into(),
             count: AtomicU64::new(0),
             full_until: AtomicU64::new(0),
-            parts: (0..PARTS).map(|_| Mutex::new(Part::default())).collect(),
+            parts: (0..PARTS).map(part).collect(),
             keys: PhantomData,
         })
     }
@@ -142,7 +144,7 @@ impl<K: Hash + ?Sized> Keyed<K> {
         let now = pace.ticks(now);
         // Choose the part by bits in the middle: its hash table uses the lowest and the highest.
         let part = &self.parts[usize::from(hash.to_le_bytes()[4]) % PARTS];
-        if let Some(arrival) = part.lock().arrivals.get_mut(&hash) {
+        if let Some(arrival) = part.lock().arrival_at(pace, hash, now) {
             *arrival = pace.take(*arrival, now, cells, 0)?;
             return Ok(*arrival);
         }
@@ -150,7 +152,7 @@ impl<K: Hash + ?Sized> Keyed<K> {
         let next = pace.take(0, now, cells, 0)?;
         self.make_room(now)?;
         let mut part = part.lock();
-        if let Some(arrival) = part.arrivals.get_mut(&hash) {
+        if let Some(arrival) = part.arrival_at(pace, hash, now) {
             // Another thread has inserted the same key in the meantime.
             self.count.fetch_sub(1, Ordering::Relaxed);
             *arrival = pace.take(*arrival, now, cells, 0)?;
@@ -158,6 +160,9 @@ impl<K: Hash + ?Sized> Keyed<K> {
         }
         part.arrivals.insert(hash, next);
         part.order.push(Reverse((next, hash)));
+        if pace.tolerance != part.usual_tolerance {
+            part.tolerances.insert(hash, pace.tolerance);
+        }
         Ok(next)
     }
 
@@ -213,14 +218,35 @@ impl<K: ?Sized> fmt::Debug for Keyed<K> {
 #[derive(Debug, Default)]
 struct Part {
     /// When each key has all its cells again, by the hash of the key.
-    #[expect(clippy::disallowed_types, reason = "it is never iterated")]
-    arrivals: HashMap<u64, u64, BuildHasherDefault<Hashed>>,
-    /// Each key once, with its current arrival or an earlier one. The heap is corrected when the
-    /// key comes to its top.
+    arrivals: ByHash,
+    /// Each key once, with an arrival that it has had. The heap is corrected when the key comes to
+    /// its top.
     order: BinaryHeap<Reverse<(u64, u64)>>,
+    /// The tolerance of each key's last check. It stays empty while all have the usual one.
+    tolerances: ByHash,
+    usual_tolerance: u64,
 }
 
+#[expect(clippy::disallowed_types, reason = "it is never iterated")]
+type ByHash = HashMap<u64, u64, BuildHasherDefault<Hashed>>;
+
 impl Part {
+    /// Returns the arrival of a known key. If its last check had another pace, the key keeps the
+    /// fraction of its burst that it has used.
+    #[inline]
+    fn arrival_at(&mut self, pace: Pace, hash: u64, now: u64) -> Option<&mut u64> {
+        let arrival = self.arrivals.get_mut(&hash)?;
+        if pace.tolerance == self.usual_tolerance && self.tolerances.is_empty() {
+            return Some(arrival);
+        }
+
+        let former = self.tolerances.insert(hash, pace.tolerance).unwrap_or(self.usual_tolerance);
+        if former != pace.tolerance {
+            *arrival = now + same_fraction(arrival.saturating_sub(now), former, pace.tolerance);
+        }
+        Some(arrival)
+    }
+
     /// Removes a key whose arrival has passed. If there is none, this returns a time before which
     /// there will be none.
     ///
@@ -236,6 +262,7 @@ impl Part {
             if arrival <= now {
                 PeekMut::pop(first);
                 self.arrivals.remove(&hash);
+                self.tolerances.remove(&hash);
                 return Ok(());
             }
             *first = Reverse((arrival, hash));

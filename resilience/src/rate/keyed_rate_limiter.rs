@@ -134,12 +134,9 @@ impl KeyedRateLimiter {
     }
 
     /// Like [`check_n`](Self::check_n), with a `quota` for this key, which may change from call to
-    /// call. From one [`Quota::per_minute`] to another, the key keeps the fraction of its burst
-    /// that it has used.
-    ///
-    /// A key has one bucket for each time in which a burst refills, so a quota per second and one
-    /// per day do not interfere. With [`Quota::new`], change `cells` and `burst` by the same
-    /// factor, because a change of only one of them selects a new, full bucket.
+    /// call. When its cells or its burst change, the key keeps the fraction of the burst that it
+    /// has used. A key has one bucket for each period, so a quota per second and one per day do
+    /// not interfere.
     ///
     /// # Errors
     ///
@@ -213,12 +210,7 @@ impl KeyedRateLimiter {
     fn hash_of(&self, key: impl Hash, quota: Quota) -> u64 {
         let limits = &self.shared.limits;
         let hash = limits.hash_of(key);
-        let refill = quota.refill_nanos();
-        if refill == self.shared.quota.refill_nanos() {
-            hash
-        } else {
-            limits.hash_of((hash, refill))
-        }
+        if quota.per == self.shared.quota.per { hash } else { limits.hash_of((hash, quota.per)) }
     }
 
     /// Takes one cell from the bucket with `hash`, for a caller that would wait for it.

@@ -74,7 +74,7 @@ impl Catalog {
 }
 
 /// In order: each addition depends on the ones before it.
-pub(super) const ADDITIONS: [Addition; 3] = [
+pub(super) const ADDITIONS: [Addition; 4] = [
     Addition {
         file: include_str!("../../migrations/0002_quorate_outbox.sql"),
         number: 2,
@@ -92,6 +92,12 @@ pub(super) const ADDITIONS: [Addition; 3] = [
         number: 4,
         altered_table: "leases",
         new_column: "record",
+    },
+    Addition {
+        file: include_str!("../../migrations/0005_quorate_services.sql"),
+        number: 5,
+        altered_table: "limits",
+        new_column: "tolerance",
     },
 ];
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::Quota;
-use crate::rate::Remaining;
+use crate::rate::{Remaining, same_fraction};
 
 /// The state of one key in a [`Store`](super::Store). The default is a full bucket.
 ///
@@ -34,6 +34,10 @@ pub struct Bucket {
     pub updated_at_micros: u64,
     /// The ticks from that time until the bucket is full.
     pub debt: u64,
+    /// The [tolerance](Request::tolerance) of the last request, or 0 if it is unknown. When the
+    /// quota changes, the debt keeps its fraction of the tolerance.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub tolerance: u64,
 }
 
 /// A request for cells of one [`Bucket`]. `Debug` leaves out the key, which may be a secret.
@@ -41,8 +45,7 @@ pub struct Bucket {
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
 pub struct Request {
-    /// The key of the bucket, of any bytes. All requests with one key have the same `tolerance`,
-    /// apart from rounding.
+    /// The key of the bucket, of any bytes.
     pub key: Vec<u8>,
     /// The most cells to take. 0 only tests the store. A call that costs several cells of its quota
     /// is one cell here, with a longer interval, so that it gets all of them or none.
@@ -71,13 +74,16 @@ impl Bucket {
     pub fn take(&mut self, now_micros: u64, request: &Request) -> Grant {
         let elapsed_micros = now_micros.saturating_sub(self.updated_at_micros);
         let refilled = elapsed_micros.saturating_mul(TICKS_PER_MICRO);
-        let debt = self.debt.min(request.tolerance).saturating_sub(refilled);
+        let former = if self.tolerance == 0 { request.tolerance } else { self.tolerance };
+        let debt = self.debt.min(former).saturating_sub(refilled);
+        let debt = same_fraction(debt, former, request.tolerance);
 
         let available = (request.tolerance - debt).checked_div(request.interval).unwrap_or(0);
         let cells = u32::try_from(available).unwrap_or(u32::MAX).min(request.cells);
 
         self.updated_at_micros = now_micros;
         self.debt = debt + u64::from(cells) * request.interval;
+        self.tolerance = request.tolerance;
         Grant { cells, debt: self.debt }
     }
 
@@ -102,16 +108,15 @@ impl Request {
     }
 
     /// Like [`new`](Self::new), in a limit whose `usual` quota may be another one. Quotas with the
-    /// same time to refill get the same key.
+    /// same period get the same key.
     pub(super) fn in_limit(key: &[u8], usual: Quota, quota: Quota, cells: u32) -> Self {
         let request = Self::new(key, quota, cells);
         if quota == usual {
             return request;
         }
 
-        let per = quota.refill_nanos();
-        let common =
-            if per == usual.refill_nanos() { usual } else { Quota { cells: 1, per, burst: 1 } };
+        let per = quota.per;
+        let common = if per == usual.per { usual } else { Quota { cells: 1, per, burst: 1 } };
         Self { key: Self::new(key, common, cells).key, ..request }
     }
 

@@ -19,8 +19,8 @@ use crate::sync::Mutex;
 /// # Format
 ///
 /// The key of a bucket is `quorate:limit:1:INTERVAL:BURST:NAME_LENGTH:NAME:KEY`, where 1 is the
-/// version. Its value has the two fields of [`Bucket`](super::Bucket) in decimal, with a space
-/// between them. The key expires a second after the bucket is full.
+/// version. Its value has the fields of [`Bucket`](super::Bucket) in decimal, with spaces between
+/// them. A missing tolerance counts as 0. The key expires a second after the bucket is full.
 /// Keys are stored as they are, so pass a hash of a secret one.
 ///
 /// # Examples

@@ -9,11 +9,15 @@ local now = time[1] * 1000000 + time[2]
 
 -- MGET takes a value of another type as missing. An error would be an outage for all keys.
 local stored = redis.call('MGET', KEYS[1])[1] or ''
-local updated_at, old_debt = string.match(stored, '^(%d+) (%d+)$')
+local updated_at, old_debt, old_tolerance = string.match(stored, '^(%d+) (%d+) ?(%d*)$')
 local debt = 0
 if updated_at then
     local refilled = math.max(now - updated_at, 0) * TICKS_PER_MICRO
-    debt = math.max(math.min(tonumber(old_debt), tolerance) - refilled, 0)
+    local former = tonumber(old_tolerance) or 0
+    if former == 0 then former = tolerance end
+    debt = math.max(math.min(tonumber(old_debt), former) - refilled, 0)
+    -- Only after a change of the quota, this can be a few ticks off.
+    debt = math.min(math.ceil(debt * (tolerance / former)), tolerance)
 end
 
 -- Without its remainder, the division is exact.
@@ -24,5 +28,6 @@ debt = debt + cells * interval
 -- The key outlives its debt by a second, because expiry uses a coarser reading of the clock.
 -- `tostring` and `..` would round the numbers to 14 digits.
 local lifetime_millis = string.format('%.0f', debt / TICKS_PER_MICRO / 1000 + 1000)
-redis.call('SET', KEYS[1], string.format('%.0f %.0f', now, debt), 'PX', lifetime_millis)
+local bucket = string.format('%.0f %.0f %.0f', now, debt, tolerance)
+redis.call('SET', KEYS[1], bucket, 'PX', lifetime_millis)
 return {cells, debt}
