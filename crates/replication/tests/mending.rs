@@ -53,6 +53,29 @@ fn a_compaction_lets_a_refill_pass_an_entry_without_a_good_copy() {
 }
 
 #[test]
+fn a_compaction_passes_an_uncommitted_entry_without_a_good_copy() {
+    let mut cluster = Cluster::with(2, |config| config.max_cache_bytes = 0);
+    cluster.append(1, "first", Copies::All);
+    cluster.cut.extend([(1, 2), (2, 1)]);
+    for text in ["second", "third", "fourth"] {
+        cluster.append(1, text, Copies::One);
+    }
+    cluster.store(1).roll().unwrap();
+    corrupt(&cluster.disks[&1], b"third");
+    cluster.cut.clear();
+    keep_up(&mut cluster);
+    assert_eq!(cluster.status(1).commit_index, Index(2));
+
+    for _ in 0..2 {
+        assert_eq!(cluster.store(1).inspect(), [Problem::NoCopy { index: Index(3) }]);
+        cluster.command(1, |replica, now| replica.compact(now, Index(4)));
+        keep_up(&mut cluster);
+    }
+    assert_eq!(cluster.log(2), "fourth");
+    assert_eq!(cluster.in_sync(), [1, 2]);
+}
+
+#[test]
 fn an_entry_is_not_given_up_while_a_silent_replica_may_have_it() {
     let mut cluster = with_sealed(&["first"]);
     corrupt(&cluster.disks[&1], b"first");

@@ -196,10 +196,14 @@ impl Replica {
     /// delivered. [`Status::first`] shows the result. Call it at every replica.
     ///
     /// It also removes the next entry to deliver, if that is corrupt and no replica has a copy. A
-    /// [`Reset`](super::Delivery::Reset) then reports the gap.
+    /// [`Reset`](super::Delivery::Reset) then reports the gap. If that entry is not committed, a
+    /// first call at the primary commits it, and a later one removes it.
     #[doc(alias = "retention")]
     pub fn compact(&mut self, now: Instant, first: Index) {
         self.note_input(now);
+        if let State::Leading(leading) = &mut self.state {
+            leading.prepare_compaction(&self.local, first);
+        }
         // A forked replica may have the only copy of its entries.
         if !matches!(self.state, State::Forked(_)) {
             self.local.compact(first);

@@ -26,8 +26,9 @@ pub(super) struct Leading {
     staged_bytes: usize,
     appends: Appends,
     transfer: Option<Transfer>,
-    /// The last index that this primary inherited from earlier generations.
-    inherited: Index,
+    /// The last index that may be committed without enough copies. It covers the entries that this
+    /// primary has inherited, and those up to a corrupt one that the application gives up.
+    last_exempt: Index,
     /// The number of *held* backups: those that lag, but are kept in the in-sync set because of
     /// `Config::holds_commits`. Commits wait for them.
     pub(super) held_backups: usize,
@@ -59,7 +60,7 @@ impl Leading {
             local.commit_index = local.known_commit();
         }
 
-        let mut leading = Self { inherited: local.last().index, ..Self::default() };
+        let mut leading = Self { last_exempt: local.last().index, ..Self::default() };
         if let Some(node) = silent.filter(|node| *node != local.config.id) {
             // The previous primary has already used up `primary_timeout` of its allowed lag.
             let max_lag = local.config.max_lag;
@@ -101,6 +102,15 @@ impl Leading {
         self.staged.push(entry);
         self.appends.push(local.now, index, copies);
         Ok(index)
+    }
+
+    /// Lets the commit reach an entry before `first` that no backup can ever get. Only committed
+    /// entries can be compacted, so held commits would otherwise block the log for good.
+    pub(super) fn prepare_compaction(&mut self, local: &Local, first: Index) {
+        let entry = local.uncommittable.filter(|entry| local.log.outline.holds(*entry));
+        if let Some(entry) = entry.filter(|entry| entry.index < first) {
+            self.last_exempt = self.last_exempt.max(entry.index);
+        }
     }
 
     pub(super) fn transfer(&mut self, local: &Local, to: NodeId) -> Result<(), TransferError> {
@@ -218,7 +228,7 @@ impl Leading {
         if local.roles.in_sync.len() < commit_copies(local) {
             // Too few replicas are in sync to commit new entries. Inherited entries are exempt,
             // because readers may already have seen them.
-            index = index.min(self.inherited);
+            index = index.min(self.last_exempt);
         }
 
         for backup in &self.backups {
@@ -260,7 +270,7 @@ impl Leading {
     fn choose_held(&self, local: &Local) -> Vec<NodeId> {
         // Hold no backup until the inherited entries are committed. Readers may have seen those
         // entries before, and must not wait for them.
-        if !local.config.holds_commits || local.commit_index < self.inherited {
+        if !local.config.holds_commits || local.commit_index < self.last_exempt {
             return Vec::new();
         }
         let working =

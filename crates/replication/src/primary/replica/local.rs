@@ -34,6 +34,8 @@ pub(super) struct Local {
     delivered_horizon: Option<Horizon>,
     /// Set when the next entry to deliver is corrupt and no replica has a copy.
     pub(super) undeliverable: Option<Position>,
+    /// The last entry that was found corrupt and without a copy before it was committed.
+    pub(super) uncommittable: Option<Position>,
     /// Reads the entries for deliveries.
     pub(super) reader: Reader,
     pub(super) outputs: Outputs<OutputOf<Replica>>,
@@ -91,6 +93,7 @@ impl Local {
             delivered: applied,
             delivered_horizon: (applied > Index(0)).then(Horizon::default),
             undeliverable: None,
+            uncommittable: None,
             reader: Reader::Idle,
             outputs: Outputs::default(),
             random: SplitMix64::new(seed),

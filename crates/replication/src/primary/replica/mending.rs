@@ -132,6 +132,9 @@ impl Mending {
             if search.position.index == local.delivered.next() {
                 local.undeliverable = Some(search.position);
             }
+            if search.position.index > local.commit_index {
+                local.uncommittable = Some(search.position);
+            }
             self.outcome = Some(Outcome { position: search.position, copy: None });
         }
 

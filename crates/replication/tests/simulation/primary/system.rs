@@ -74,7 +74,9 @@ impl Replicas {
         config.primary_timeout = beat * 4;
         config.max_lag = beat * 8;
         config.append_timeout = beat * 20;
-        config.holds_commits = !boot.tuning_number().is_multiple_of(3);
+        // Most runs have the default. Take-overs need the other value to lose commits.
+        let is_rare_run = boot.tuning_number().is_multiple_of(3);
+        config.holds_commits = is_rare_run == (self.scenario == Scenario::TakeOvers);
         if let Some(mut random) = boot.tuning() {
             let mut either = |small, large| if random.below(2) == 0 { small } else { large };
             config.max_push_bytes = either(1 << 10, 4 << 10);
