@@ -34,7 +34,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         Some("memory") => run(MemoryStore::new(), instances).await,
         Some("redis" | "valkey") => run(RedisStore::from_url(&url)?, instances).await,
         Some("postgres" | "postgresql") => {
-            let database = Database::open(PgPool::connect(&url).await?, Default::default()).await?;
+            let config = quorate_postgres::Config::new("limits");
+            let database = Database::open(PgPool::connect(&url).await?, config).await?;
             run(database.limits()?, instances).await
         }
         Some("node") => {

@@ -14,11 +14,15 @@ async fn main() -> Result<(), Error> {
     let bucket = Bucket::from_url(&url).await?;
 
     // book: bucket-log
-    let former = bucket.log("orders").await?;
+    let election = bucket.election("orders");
+    let former_leader = election.campaign().await?;
+    let former = bucket.log("orders", former_leader.token()).await?;
     let first = former.append("order 0").await?;
+    former_leader.unlock().await?;
 
     // Opening the log fences the former writer. Concurrent appends share their PUT.
-    let log = bucket.log("orders").await?;
+    let leader = election.campaign().await?;
+    let log = bucket.log("orders", leader.token()).await?;
     assert_eq!(former.append("too late").await, Err(Error::Fenced));
     try_join_all((1..1000).map(|number| log.append(format!("order {number}")))).await?;
 
@@ -35,5 +39,5 @@ async fn main() -> Result<(), Error> {
     log.truncate_prefix(first + count).await?;
     assert_eq!(bucket.reader("orders").next().await?, None);
     println!("the low-water mark is {}", first + count);
-    Ok(())
+    leader.unlock().await
 }

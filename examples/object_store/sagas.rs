@@ -47,12 +47,11 @@ async fn lead(
     let mut config = HostConfig::new(NodeId(1), "trips", [(NodeId(1), "127.0.0.1:0")]);
     // A service sets this for its first start only, so that calls fail under a wrong prefix.
     config.bootstrap = true;
-    let host = Host::builder(config).storage(bucket.storages("trips")).start().await?;
+    let storages = bucket.storages("trips", lock.token());
+    let host = Host::builder(config).storage(storages).start().await?;
     let sagas = Workflows::on(&host, "sagas", Functions::new().with("trip", trip)).await?;
 
     let served = tokio::select! {
-        // The lease may have ended while the logs were opened, so it is checked first.
-        biased;
         () = lock.lost() => Err("the lease is lost".into()),
         Err(error) = sagas.stopped() => Err(error.into()),
         served = serve(&sagas) => served,

@@ -37,7 +37,7 @@ async fn serve() -> Result<(), BoxError> {
     let pool = PgPool::connect(&url).await.map_err(|error| format!("DATABASE_URL: {error}"))?;
     sqlx::raw_sql(include_str!("tables.sql")).execute(&pool).await?;
 
-    let mut config = Config::default();
+    let mut config = Config::new("shop");
     config.lease = Duration::from_secs(setting("LEASE_SECONDS", config.lease.as_secs())?);
     let payment_time = Duration::from_secs(setting("PAYMENT_SECONDS", 60)?);
     let database = Database::open(pool, config).await?;

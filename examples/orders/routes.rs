@@ -41,8 +41,9 @@ type Reply = Result<(StatusCode, String), Unavailable>;
 pub(crate) fn all(shop: Shop) -> Router {
     let database = shop.database.clone();
     // book: idempotent-receiver
-    // Each customer has keys of its own.
-    let keys = IdempotencyLayer::new(&database, |request| customer(&request.headers).into());
+    // Each customer has keys of its own. A request without one gets 401.
+    let keys =
+        IdempotencyLayer::new(&database, |request| customer(&request.headers).map(Vec::from));
     let orders = Router::new().route("/orders", post(place)).route_layer(keys);
     // book: end
     orders
@@ -55,8 +56,8 @@ pub(crate) fn all(shop: Shop) -> Router {
 }
 
 /// The example trusts this header. A real service authenticates its customers.
-fn customer(headers: &HeaderMap) -> &str {
-    headers.get("customer").and_then(|name| name.to_str().ok()).unwrap_or_default()
+fn customer(headers: &HeaderMap) -> Option<&str> {
+    headers.get("customer")?.to_str().ok()
 }
 
 /// The order, its saga, its event and this response commit together.

@@ -119,6 +119,8 @@ fn before_a_release() -> Vec<Step> {
             .with("SAGAS", "10000"),
         Step::new("test -p quorate-object-store --test main -- --include-ignored")
             .with("S3_SERVER", "seaweedfs"),
+        Step::new("test -p quorate-object-store --test main -- --include-ignored")
+            .with("S3_SERVER", "hardened"),
         Step::new("run --release --example kv -- --json --writes 2000"),
         Step::new("example sharded_kv"),
         benches(),

@@ -163,3 +163,31 @@ async fn delete(site: &Site, nodes: &[Node<Words>]) {
         fs::remove_dir_all(site.path(&format!("data{id}"))).unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rights_of_the_guide_suffice_in_a_bucket_with_object_lock() {
+    let Some(server) = Server::start_hardened() else { return };
+    server.lock_objects();
+    let policy = quorate_harness::guide::block_with("s3:AbortMultipartUpload");
+    let url = server.url_with_policy("backups", |_| policy.to_owned());
+
+    // Unlike MinIO, Amazon demands a checksum for each part of a locked object.
+    let relay = Relay::start(&server);
+    relay.plan(|head| {
+        if head.starts_with("PUT") && !head.contains("x-amz-checksum-sha256:") {
+            return Fault::Answer { status: 400, body: "<Code>InvalidRequest</Code>" };
+        }
+        Fault::DenyMissingKey
+    });
+    let url = url.replace(&server.endpoint(), &relay.endpoint());
+
+    let site = Site::new();
+    let node = site.start_alone().await;
+    let stored = site.run(&format!("backup {url} --json")).await.json();
+    for url in [url.clone(), url.replace("backups?", "backups/?")] {
+        assert_eq!(site.run(&format!("verify {url} --json")).await.json(), stored);
+    }
+    site.fail(&format!("verify {}", url.replace("backups?", "other?")), "denies access").await;
+    delete(&site, &[node]).await;
+    site.succeed(&format!("restore {url} --config n1.toml")).await;
+}

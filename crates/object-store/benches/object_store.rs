@@ -14,7 +14,7 @@ fn in_memory(c: &mut Criterion) {
         b.iter(|| block_on(async { election.campaign().await?.unlock().await }).unwrap());
     });
 
-    let log = block_on(bucket.log("orders")).unwrap();
+    let log = block_on(bucket.log("orders", quorate_object_store::Generation(1))).unwrap();
     c.bench_function("object store/append 1,000 records of 128 B, and collect them", |b| {
         b.iter(|| {
             let indexes = block_on(try_join_all((0..1000).map(|_| log.append([0; 128])))).unwrap();

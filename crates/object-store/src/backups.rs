@@ -10,12 +10,10 @@ use std::io::{self, Read, Write};
 use futures::TryStreamExt as _;
 use futures::stream::FuturesUnordered;
 use object_store::path::Path;
-use object_store::{
-    Error as StoreError, GetOptions, MultipartUpload, ObjectMeta, ObjectStoreExt as _,
-};
+use object_store::{GetOptions, MultipartUpload, ObjectMeta, ObjectStoreExt as _};
 
 use crate::Error;
-use crate::bucket::explain::explain;
+use crate::bucket::explain::{Answer, explain, proves_absence};
 use crate::bucket::url::{Location, Retries};
 
 /// A directory of backups, or a single one. Its methods need a tokio runtime.
@@ -63,7 +61,12 @@ impl Backups {
         if self.0.prefix.is_root() {
             return Ok(None);
         }
-        self.find(&self.0.prefix).await
+        match self.find(&self.0.prefix).await {
+            // The usual policy for a directory covers only the keys below it. If the key itself is
+            // wrong, the list fails next.
+            Err(Error::Denied { .. }) => Ok(None),
+            found => found,
+        }
     }
 
     /// Returns the objects directly in the directory.
@@ -93,11 +96,13 @@ impl Backups {
             let completed = upload.complete().await;
 
             // A completion whose answer was lost fails when it is repeated, so the object decides.
-            if let Some(stored) = self.find(&path).await?.filter(|it| it.bytes() == bytes) {
-                return Ok(stored);
-            }
-            completed.map_err(explain)?;
-            Err(Error::Missing { object: name.to_owned() }.into())
+            let error = match (self.find(&path).await, completed) {
+                (Ok(Some(stored)), _) if stored.bytes() == bytes => return Ok(stored),
+                (_, Err(error)) => explain(error),
+                (Err(error), Ok(_)) => error,
+                (Ok(_), Ok(_)) => Error::Missing { object: name.to_owned() },
+            };
+            Err(error.into())
         };
         let result = tokio::select! {
             result = work => result,
@@ -131,10 +136,12 @@ impl Backups {
     }
 
     async fn find(&self, path: &Path) -> Result<Option<StoredBackup>, Error> {
-        match self.0.store.head(path).await {
+        // The answer to a HEAD request would lack the error code.
+        match self.0.store.get_opts(path, GetOptions::new().with_range(Some(0..1))).await {
+            Ok(found) => Ok(Some(self.describe(found.meta))),
+            Err(error) if proves_absence(&error) => Ok(None),
             // Some servers show a directory as an empty object.
-            Ok(meta) => Ok((meta.size > 0).then(|| self.describe(meta))),
-            Err(StoreError::NotFound { .. }) => Ok(None),
+            Err(error) if Answer::of(&error).code() == Some("InvalidRange") => Ok(None),
             Err(error) => Err(explain(error)),
         }
     }

@@ -3,6 +3,8 @@
 pub(crate) mod explain;
 mod objects;
 mod probe;
+#[cfg(feature = "s3")]
+mod pruning;
 pub(crate) mod url;
 
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use object_store::ObjectStore;
-use object_store::prefix::PrefixStore;
+use quorate_clocks::Generation;
 
 use self::objects::Objects;
 use self::url::{Location, Retries};
@@ -33,6 +35,8 @@ pub struct Bucket {
     store: Arc<dyn Store>,
     pub(crate) config: Config,
     observations: Observations,
+    /// The finding of the check at the start.
+    probe_problem: Option<String>,
 }
 
 impl Bucket {
@@ -43,7 +47,10 @@ impl Bucket {
     /// other variables that [`object_store`] supports, but not `~/.aws`. `AWS_CA_BUNDLE` names a
     /// private certificate authority. Without keys, the role of the machine or container is used.
     /// Query parameters override the variables, as in
-    /// `s3://shop/quorate?endpoint=http://127.0.0.1:9000&region=eu-west-1`.
+    /// `s3://shop/quorate?endpoint=http://127.0.0.1:9000&region=eu-west-1`. Uploads carry a
+    /// checksum, unless you add `checksum_algorithm=none` for a server that rejects it.
+    ///
+    /// With versioning, each commit and each renewal deletes the version that it has replaced.
     ///
     /// # Errors
     ///
@@ -59,11 +66,12 @@ impl Bucket {
     ///
     /// The errors of [`from_url`](Self::from_url).
     pub async fn from_url_with(url: &str, config: Config) -> Result<Self, Error> {
-        let Location { store, prefix, .. } = Location::parse(url, Retries::ByCores)?;
-        Self::open(PrefixStore::new(store, prefix), config).await
+        let store = Location::parse(url, Retries::ByCores)?.into_store(config.is_read_only);
+        Self::start(store, config).await
     }
 
-    /// Opens a store of your own, such as that of another cloud. [`PrefixStore`] adds a prefix.
+    /// Opens a store of your own, such as that of another cloud.
+    /// [`PrefixStore`](object_store::prefix::PrefixStore) adds a prefix. Replaced versions stay.
     ///
     /// Build a store for this purpose alone. A shared one may have connections on your runtime, and
     /// blocking code would then delay the renewals of leases.
@@ -72,12 +80,21 @@ impl Bucket {
     ///
     /// The errors of [`from_url`](Self::from_url).
     pub async fn open(store: impl ObjectStore, config: Config) -> Result<Self, Error> {
-        config.check()?;
         let objects = Objects { store: Box::new(store), is_read_only: config.is_read_only };
-        let store: Arc<dyn Store> = Arc::new(objects);
+        Self::start(Arc::new(objects), config).await
+    }
 
-        probe::check(&store, &config).await?;
-        Ok(Self { store, config, observations: Observations::default() })
+    async fn start(store: Arc<dyn Store>, config: Config) -> Result<Self, Error> {
+        config.check()?;
+        let probe_problem = probe::check(&store, &config).await?;
+        Ok(Self { store, config, observations: Observations::default(), probe_problem })
+    }
+
+    /// Returns one line for each fault of the setup that fails no call, but raises the costs. Each
+    /// line names its cure. Alert on them.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        self.probe_problem.iter().cloned().chain(self.store.problem()).collect()
     }
 
     /// Returns the election `name`.
@@ -88,13 +105,17 @@ impl Bucket {
     /// Opens the log `name` for writing, and creates it if it is new. This fences the former
     /// writer, also one in this process.
     ///
+    /// `token` is the fencing token of the leader, such as [`Lock::token`](crate::Lock::token). The
+    /// log stores it, so a former leader cannot take the log back. Use one election for each log.
+    ///
     /// # Errors
     ///
-    /// [`Error::Missing`], [`Error::Corrupt`] or [`Error::RolledBack`] if another program has
-    /// changed the manifest. The former writer may be fenced even if the call fails with
-    /// [`Error::Unavailable`], or is dropped.
-    pub async fn log(&self, name: &str) -> Result<Log, Error> {
-        Log::open(self.clone(), name).await
+    /// [`Error::Fenced`] if the log was opened with a greater token. [`Error::Missing`],
+    /// [`Error::Corrupt`] or [`Error::RolledBack`] if another program has changed the manifest. The
+    /// former writer may be fenced even if the call fails with [`Error::Unavailable`], or is
+    /// dropped.
+    pub async fn log(&self, name: &str, token: Generation) -> Result<Log, Error> {
+        Log::open(self.clone(), name, token).await
     }
 
     /// Returns a reader that begins at the low-water mark of the log `name`.
@@ -102,27 +123,29 @@ impl Bucket {
         Reader::new(self.clone(), name)
     }
 
-    /// Opens the log `name` as the storage of a core, and fences the former writer.
+    /// Opens the log `name` as the storage of a core, like [`log`](Self::log).
     ///
     /// # Errors
     ///
     /// The errors of [`log`](Self::log).
-    pub async fn storage<R>(&self, name: &str) -> Result<LogStorage<R>, Error> {
-        LogStorage::open(self, name).await
+    pub async fn storage<R>(&self, name: &str, token: Generation) -> Result<LogStorage<R>, Error> {
+        LogStorage::open(self, name, token).await
     }
 
     /// Returns the argument for `Host::builder(config).storage(..)`, with which a host needs no
-    /// disk. Each part gets the log `host/part`, so each host needs a name of its own.
+    /// disk. Each part gets the [`log`](Self::log) `host/part`, so each host needs its own name.
     pub fn storages(
         &self,
         host: &str,
+        token: Generation,
     ) -> impl Fn(&str) -> io::Result<LogStorage<Bytes>> + Send + use<> {
         let bucket = self.clone();
         let host = host.to_owned();
         move |part| {
             let bucket = bucket.clone();
             let name = format!("{host}/{part}");
-            driver::block_on(async move { bucket.storage(&name).await }).map_err(io::Error::other)
+            let open = async move { bucket.storage(&name, token).await };
+            driver::block_on(open).map_err(io::Error::other)
         }
     }
 

@@ -25,6 +25,11 @@ use crate::request::{Message, Request, Response};
 pub trait Store: Send + Sync + 'static {
     /// Makes one attempt, on the runtime of this crate. The future may be dropped at any time.
     fn call(&self, request: Request, activity: Activity) -> BoxFuture<'_, Result<Response, Error>>;
+
+    /// Returns a lasting fault of the setup that fails no request.
+    fn problem(&self) -> Option<String> {
+        None
+    }
 }
 
 /// The time at which the last part of an unfinished response has arrived.

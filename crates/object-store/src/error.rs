@@ -8,7 +8,7 @@ use quorate_core::{Certainty, StorageError};
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A URL, a name, a setting or an index is wrong.
+    /// A URL, a name, a setting, an index or the clock is wrong.
     #[error("{reason}")]
     Invalid {
         /// The rule that is broken.
@@ -43,7 +43,8 @@ pub enum Error {
         reason: String,
     },
     /// Another writer has opened the log. The record is not in it, and this handle writes no more.
-    #[error("another writer has opened the log: stop writing, and let an election choose one")]
+    /// Opening the log fails in this way if that writer has a greater fencing token.
+    #[error("another writer has opened the log: stop writing, unlock, and campaign again")]
     Fenced,
     /// The lock was lost before it was unlocked.
     #[error("the lock was lost: another process may have held it meanwhile")]

@@ -8,16 +8,27 @@ use crate::Error;
 /// A value that is stored as a whole object.
 ///
 /// ```text
-/// magic (4 bytes) | version (1 byte: 1) | the value | CRC-32 of all before (little-endian)
+/// magic (4 bytes) | version (1 byte) | the value | CRC-32 of all before (little-endian)
 /// ```
 pub trait Format: Wire {
     /// Tells the kinds of objects apart.
     const MAGIC: &[u8; 4];
+    /// The version that [`Wire`] writes and reads. Versions count from 1.
+    const VERSION: u8 = 1;
+
+    /// Reads the value in a version below [`VERSION`](Self::VERSION).
+    ///
+    /// # Errors
+    ///
+    /// If the value is corrupt.
+    fn decode_older(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Self::decode(input)
+    }
 
     /// Returns the content of the object.
     fn to_object(&self) -> Bytes {
         let mut out = BytesMut::from(&Self::MAGIC[..]);
-        out.put_u8(VERSION);
+        out.put_u8(Self::VERSION);
         self.encode(&mut out);
         out.put_u32_le(crc32fast::hash(&out));
         out.freeze()
@@ -44,11 +55,12 @@ fn decode_frame<T: Format>(mut content: Bytes) -> Result<T, DecodeError> {
 
     content.advance(T::MAGIC.len());
     let found = content.try_get_u8()?;
-    if found != VERSION {
+    if !(1..=T::VERSION).contains(&found) {
         return Err(DecodeError::UnknownKind { field: "format version", found });
     }
 
-    let value = T::decode(&mut content)?;
+    let decode = if found == T::VERSION { T::decode } else { T::decode_older };
+    let value = decode(&mut content)?;
     if !content.is_empty() {
         return Err(DecodeError::Mismatch { field: "length" });
     }
@@ -83,8 +95,6 @@ pub(crate) fn key_of(directory: &str, name: &str) -> Result<String, Error> {
     }
     Ok(format!("{directory}/{escaped}"))
 }
-
-const VERSION: u8 = 1;
 
 /// MinIO keeps each part of a key as the name of a file.
 const NAME_BYTES_MAX: usize = 255;

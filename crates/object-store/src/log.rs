@@ -15,6 +15,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_clocks::Generation;
 use quorate_core::{Reply, RequestId, system};
 use tokio::sync::{mpsc, oneshot};
 
@@ -44,12 +45,12 @@ pub use self::storage::LogStorage;
 /// # Invariants
 ///
 /// Only a compare-and-set of the manifest commits records. A segment is part of the log only if the
-/// manifest names its writer.
+/// manifest names its writer. The fencing token in the manifest never falls.
 ///
 /// # Limits
 ///
 /// An idle writer does not notice that it has been fenced until its next append, so its process may
-/// serve stale reads. Use an [election](crate::Election) alongside the log to find out sooner.
+/// serve stale reads. [`Lock::lost`](crate::Lock::lost) tells it sooner.
 ///
 /// The manifest lists every writer that has a segment above the low-water mark. If you never
 /// truncate the log, each such takeover adds about 11 bytes to all later commits.
@@ -62,7 +63,7 @@ pub use self::storage::LogStorage;
 /// | operation | requests to the store |
 /// |---|---|
 /// | opening a log | 2 GET, 1 LIST, 2 PUT; more while the previous writer is busy |
-/// | committing all waiting appends | 1 PUT; a busy writer adds 2 GET per second |
+/// | committing all waiting appends | 1 PUT, and 1 DELETE with versioning; 2 GET per second |
 /// | a segment, at least every 64 KiB by default | 1 PUT, and 1 GET per reader |
 /// | a reader waiting at the end of the log | 4 GET per second |
 /// | raising the low-water mark | a commit, and 1 LIST and 1 DELETE per 1,000 segments |
@@ -70,16 +71,17 @@ pub use self::storage::LogStorage;
 /// # Examples
 ///
 /// ```
-/// use quorate_object_store::{Bucket, Error};
+/// use quorate_object_store::{Bucket, Error, Generation};
 ///
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Error> {
 /// let bucket = Bucket::from_url("memory://").await?;
-/// let former = bucket.log("orders").await?;
+/// let former = bucket.log("orders", Generation(1)).await?;
 /// assert_eq!(former.append("order 16").await, Ok(1));
 ///
-/// let log = bucket.log("orders").await?;
+/// let log = bucket.log("orders", Generation(2)).await?;
 /// assert_eq!(former.append("too late").await, Err(Error::Fenced));
+/// assert_eq!(bucket.log("orders", Generation(1)).await.unwrap_err(), Error::Fenced);
 /// assert_eq!(log.append("order 17").await, Ok(2));
 /// # Ok(())
 /// # }
@@ -104,10 +106,10 @@ struct Command {
 
 impl Log {
     #[expect(clippy::disallowed_methods, reason = "the handles run in real time")]
-    pub(crate) async fn open(bucket: Bucket, name: &str) -> Result<Self, Error> {
+    pub(crate) async fn open(bucket: Bucket, name: &str, token: Generation) -> Result<Self, Error> {
         let keys = Keys::new(name)?;
         let give_up_at = system::now() + bucket.config.timeout;
-        let takeover = Takeover::new(keys.clone(), system::random(), give_up_at);
+        let takeover = Takeover::new(keys.clone(), token, system::random(), give_up_at);
         let opened = bucket.drive(takeover)?.next().await?;
 
         let writer =

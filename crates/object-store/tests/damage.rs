@@ -2,7 +2,7 @@
 
 use quorate_object_store::Error;
 
-use crate::lab::{Lab, MANIFEST, read_all};
+use crate::lab::{Lab, MANIFEST, TOKEN, read_all};
 
 #[tokio::test]
 async fn each_flipped_or_missing_byte_is_reported_with_its_object() {
@@ -12,7 +12,7 @@ async fn each_flipped_or_missing_byte_is_reported_with_its_object() {
     let use_all = async || {
         lab.bucket.election("billing").leader().await?;
         read_all(&mut lab.bucket.reader("orders")).await?;
-        lab.bucket.log("orders").await
+        lab.bucket.log("orders", TOKEN).await
     };
 
     for key in lab.keys().await {
@@ -63,12 +63,12 @@ async fn a_reader_stops_at_a_missing_or_foreign_segment_until_it_is_restored() {
 #[tokio::test]
 async fn a_deleted_manifest_does_not_begin_an_empty_log() {
     let lab = Lab::new().await;
-    let log = lab.bucket.log("orders").await.unwrap();
+    let log = lab.bucket.log("orders", TOKEN).await.unwrap();
     log.append("r1").await.unwrap();
     lab.delete(MANIFEST).await;
 
     let missing = Error::Missing { object: MANIFEST.to_owned() };
-    assert_eq!(lab.bucket.log("orders").await.unwrap_err(), missing);
+    assert_eq!(lab.bucket.log("orders", TOKEN).await.unwrap_err(), missing);
     assert!(matches!(log.append("r2").await, Err(Error::Unknown { .. })));
     assert_eq!(log.append("r3").await, Err(missing));
 }
@@ -85,7 +85,7 @@ async fn an_old_manifest_is_noticed_by_writers_and_readers() {
     lab.put(MANIFEST, old).await;
 
     let rolled_back = Error::RolledBack { object: MANIFEST.to_owned() };
-    assert_eq!(lab.bucket.log("orders").await.unwrap_err(), rolled_back);
+    assert_eq!(lab.bucket.log("orders", TOKEN).await.unwrap_err(), rolled_back);
     assert_eq!(reader.next().await.unwrap_err(), rolled_back);
     assert!(matches!(log.append("r10").await, Err(Error::Unknown { .. })));
     assert_eq!(log.append("r11").await, Err(rolled_back));
@@ -97,13 +97,13 @@ async fn an_old_manifest_is_noticed_by_writers_and_readers() {
 #[tokio::test]
 async fn a_manifest_from_two_writers_ago_is_noticed_without_segments() {
     let lab = Lab::new().await;
-    lab.bucket.log("orders").await.unwrap();
+    lab.bucket.log("orders", TOKEN).await.unwrap();
     let old = lab.get(MANIFEST).await;
-    lab.bucket.log("orders").await.unwrap();
-    lab.bucket.log("orders").await.unwrap();
+    lab.bucket.log("orders", TOKEN).await.unwrap();
+    lab.bucket.log("orders", TOKEN).await.unwrap();
 
     lab.put(MANIFEST, old).await;
-    assert!(matches!(lab.bucket.log("orders").await, Err(Error::RolledBack { .. })));
+    assert!(matches!(lab.bucket.log("orders", TOKEN).await, Err(Error::RolledBack { .. })));
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use object_store::memory::InMemory;
 use object_store::{ObjectStore as _, ObjectStoreExt as _};
-use quorate_object_store::{Bucket, Bytes, Config, Error, Log, Reader};
+use quorate_object_store::{Bucket, Bytes, Config, Error, Generation, Log, Reader};
 
 pub(crate) struct Lab {
     pub(crate) store: Arc<InMemory>,
@@ -21,7 +21,7 @@ impl Lab {
 
     /// Appends `r1` to `r7`: three segments of two records, and one record in the manifest.
     pub(crate) async fn fill(&self) -> Log {
-        let log = self.bucket.log("orders").await.unwrap();
+        let log = self.bucket.log("orders", TOKEN).await.unwrap();
         for index in 1..=7 {
             assert_eq!(log.append(format!("r{index}")).await, Ok(index));
         }
@@ -64,6 +64,9 @@ pub(crate) async fn read_all(reader: &mut Reader) -> Result<String, Error> {
     }
     Ok(records.join(" "))
 }
+
+/// For tests in which the last writer to open a log wins.
+pub(crate) const TOKEN: Generation = Generation(1);
 
 pub(crate) const MANIFEST: &str = "logs/orders/manifest";
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);

@@ -9,12 +9,12 @@ use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use quorate_object_store::{Bucket, Config, Error};
 use tokio::time::timeout;
 
-use crate::lab::{Lab, MINUTE, config, read_all};
+use crate::lab::{Lab, MINUTE, TOKEN, config, read_all};
 
 #[tokio::test]
 async fn concurrent_appends_get_the_indexes_of_their_records() {
     let Lab { bucket, .. } = Lab::new().await;
-    let log = bucket.log("orders").await.unwrap();
+    let log = bucket.log("orders", TOKEN).await.unwrap();
     let indexes = join_all((0..3000).map(|number| log.append(number.to_string()))).await;
 
     let read = read_all(&mut bucket.reader("orders")).await.unwrap();
@@ -44,7 +44,7 @@ async fn a_reader_starts_anywhere_from_the_mark_to_the_end() {
     assert!(matches!(log.truncate_prefix(9).await, Err(Error::Invalid { .. })));
     log.truncate_prefix(8).await.unwrap();
     assert_eq!(lab.keys().await, ["logs/orders/fence", "logs/orders/manifest"]);
-    assert_eq!(lab.bucket.log("orders").await.unwrap().append("r8").await, Ok(8));
+    assert_eq!(lab.bucket.log("orders", TOKEN).await.unwrap().append("r8").await, Ok(8));
 }
 
 #[tokio::test]
@@ -54,7 +54,7 @@ async fn a_follower_loses_nothing_with_dropped_futures_and_new_writers() {
     assert_eq!(reader.follow().await, Err(Error::NoLog));
 
     for index in 1..=20 {
-        let log = bucket.log("orders").await.unwrap();
+        let log = bucket.log("orders", TOKEN).await.unwrap();
         assert_eq!(reader.follow().now_or_never(), None);
         log.append("ab").await.unwrap();
 
@@ -75,7 +75,7 @@ async fn a_writer_that_never_pauses_is_fenced() {
     let slow = ThrottleConfig { wait_put_per_call, ..ThrottleConfig::default() };
     let store = ThrottledStore::new(InMemory::new(), slow);
     let bucket = Bucket::open(store, Config::default()).await.unwrap();
-    let former = bucket.log("orders").await.unwrap();
+    let former = bucket.log("orders", TOKEN).await.unwrap();
 
     let write = async {
         let mut last = 0;
@@ -86,7 +86,7 @@ async fn a_writer_that_never_pauses_is_fenced() {
             }
         }
     };
-    let open = async { bucket.log("orders").await.unwrap() };
+    let open = async { bucket.log("orders", TOKEN).await.unwrap() };
     let ((last, error), log) = tokio::join!(write, open);
     assert_eq!(error, Error::Fenced);
     assert_eq!(log.append("y").await, Ok(last + 1));
@@ -95,7 +95,7 @@ async fn a_writer_that_never_pauses_is_fenced() {
 #[tokio::test]
 async fn records_may_be_empty_or_have_16_mib() {
     let Lab { bucket, .. } = Lab::new().await;
-    let log = bucket.log("orders").await.unwrap();
+    let log = bucket.log("orders", TOKEN).await.unwrap();
     let max = 16 << 20;
     assert_eq!(log.append(vec![7; max + 1]).await, Err(Error::TooLarge { bytes: max + 1, max }));
     assert!(matches!(log.append_all(std::iter::repeat("")).await, Err(Error::TooLarge { .. })));
@@ -113,10 +113,10 @@ async fn records_may_be_empty_or_have_16_mib() {
 async fn no_name_reaches_the_log_of_another_one() {
     let Lab { bucket, .. } = Lab::new().await;
     for name in ["a", "A", "a/", "a/manifest", "a%2F", "..", "../logs/a", " ", "\0", "\u{e4}?#"] {
-        assert_eq!(bucket.log(name).await.unwrap().append(name).await, Ok(1), "{name}");
+        assert_eq!(bucket.log(name, TOKEN).await.unwrap().append(name).await, Ok(1), "{name}");
     }
     for name in [String::new(), "x".repeat(256), "/".repeat(86)] {
-        assert!(matches!(bucket.log(&name).await, Err(Error::Invalid { .. })));
+        assert!(matches!(bucket.log(&name, TOKEN).await, Err(Error::Invalid { .. })));
     }
 }
 
@@ -128,7 +128,7 @@ async fn a_read_only_bucket_reads_and_fences_nobody() {
     config.is_read_only = true;
 
     let bucket = Bucket::open(lab.store, config).await.unwrap();
-    assert!(matches!(bucket.log("orders").await, Err(Error::Invalid { .. })));
+    assert!(matches!(bucket.log("orders", TOKEN).await, Err(Error::Invalid { .. })));
     assert!(matches!(bucket.election("billing").campaign().await, Err(Error::Invalid { .. })));
     assert_eq!(log.append("r8").await, Ok(8));
     assert_eq!(read_all(&mut bucket.reader("orders").starting_at(7)).await.unwrap(), "r7 r8");
@@ -139,8 +139,24 @@ fn the_handles_need_no_runtime() {
     futures::executor::block_on(async {
         let Lab { bucket, .. } = Lab::new().await;
         let lock = bucket.election("billing").campaign().await.unwrap();
-        bucket.log("orders").await.unwrap().append("r1").await.unwrap();
+        bucket.log("orders", TOKEN).await.unwrap().append("r1").await.unwrap();
         assert_eq!(read_all(&mut bucket.reader("orders")).await.unwrap(), "r1");
         lock.unlock().await.unwrap();
     });
+}
+
+#[tokio::test]
+async fn a_former_leader_can_neither_open_the_log_nor_disturb_its_successor() {
+    let lab = Lab::new().await;
+    let election = lab.bucket.election("billing");
+    let former = election.campaign().await.unwrap();
+    let former_token = former.token();
+    former.unlock().await.unwrap();
+    let leader = election.campaign().await.unwrap();
+    let log = lab.bucket.log("orders", leader.token()).await.unwrap();
+
+    let fence = lab.get("logs/orders/fence").await;
+    assert_eq!(lab.bucket.log("orders", former_token).await.unwrap_err(), Error::Fenced);
+    assert_eq!(lab.get("logs/orders/fence").await, fence);
+    assert_eq!(log.append("r1").await, Ok(1));
 }

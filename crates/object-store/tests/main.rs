@@ -5,6 +5,7 @@
 mod conformance;
 mod damage;
 mod elections;
+mod hardened;
 mod lab;
 mod logs;
 mod model;

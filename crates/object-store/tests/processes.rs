@@ -16,7 +16,7 @@ use quorate_harness::{Process, Signal, follow_parent};
 use quorate_object_store::{Bucket, Certainty as _, Config, Error, Reader};
 use tokio::time::{sleep, timeout};
 
-use crate::lab::MINUTE;
+use crate::lab::{MINUTE, TOKEN};
 use crate::server::server;
 
 #[tokio::test]
@@ -50,7 +50,7 @@ async fn compete(rounds: u32) {
     let Some(server) = server() else { return };
     let prefix = format!("contest-{rounds}");
     let bucket = Bucket::from_url(&server.url(&prefix)).await.unwrap();
-    bucket.log("orders").await.unwrap();
+    bucket.log("orders", TOKEN).await.unwrap();
 
     let relay = Relay::start(&server);
     let mut random = SplitMix64::new(rounds.into());
@@ -193,10 +193,7 @@ async fn lead(url: &str) -> Result<(), Error> {
 
     let bucket = Bucket::from_url_with(url, config).await?;
     let lock = bucket.election("billing").with_ttl(ttl).campaign().await?;
-    let log = bucket.log("orders").await?;
-    if !lock.is_held() {
-        return Ok(());
-    }
+    let log = bucket.log("orders", lock.token()).await?;
 
     let append = async |text: String| {
         let outcome = log.append(&text).await;

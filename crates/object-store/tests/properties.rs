@@ -8,6 +8,8 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use quorate_object_store::{Bucket, Config, Error};
 
+use crate::lab::TOKEN;
+
 #[derive(Clone, Debug)]
 enum Operation {
     Append(Vec<Vec<u8>>),
@@ -40,7 +42,7 @@ async fn check(operations: Vec<Operation>) {
         Bucket::open(Arc::clone(&store), config).await.unwrap()
     };
     let bucket = open(200).await;
-    let mut log = bucket.log("orders").await.unwrap();
+    let mut log = bucket.log("orders", TOKEN).await.unwrap();
     let mut records = Vec::new();
     let mut mark = 1;
 
@@ -56,7 +58,7 @@ async fn check(operations: Vec<Operation>) {
                 mark = index.max(mark);
             }
             Operation::Reopen { segment_bytes } => {
-                log = open(segment_bytes).await.log("orders").await.unwrap();
+                log = open(segment_bytes).await.log("orders", TOKEN).await.unwrap();
             }
             Operation::Read(choice) => {
                 let skipped = choice.index(records.len() + 1);

@@ -16,7 +16,7 @@ use quorate_object_store::internal::{
     Change, Client, Keys, Message, Rule, STORE, Takeover, Writer,
 };
 
-use crate::lab::{MINUTE, config};
+use crate::lab::{MINUTE, TOKEN, config};
 use crate::model::Model;
 
 #[test]
@@ -37,7 +37,7 @@ struct Script {
 impl Script {
     fn open(&mut self, node: u64) {
         let keys = Keys::new("orders").unwrap();
-        let takeover = Takeover::new(keys.clone(), node, self.now + MINUTE);
+        let takeover = Takeover::new(keys.clone(), TOKEN, node, self.now + MINUTE);
         let mut takeover = Client::new(self.now, takeover, MINUTE, node);
         let head = self.settle(node, &mut takeover, |_| "opened".to_owned()).unwrap();
 

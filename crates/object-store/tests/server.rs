@@ -8,7 +8,7 @@ use quorate_harness::s3::{ACCESS_KEY, BUCKET, Fault, Relay, SECRET_KEY, Server};
 use quorate_object_store::{Bucket, Config, Error};
 use tokio::time::timeout;
 
-use crate::lab::{MINUTE, config, read_all};
+use crate::lab::{MINUTE, TOKEN, config, read_all};
 
 /// Returns the server that concurrent tests share, each with its own prefix.
 pub(crate) fn server() -> Option<Arc<Server>> {
@@ -22,7 +22,7 @@ pub(crate) fn server() -> Option<Arc<Server>> {
 #[tokio::test]
 async fn a_wrong_bucket_or_key_is_named_without_a_secret() {
     let Some(server) = server() else { return };
-    let url = server.url("wrong");
+    let url = server.admin_url("wrong");
 
     for is_read_only in [false, true] {
         let mut config = config();
@@ -125,10 +125,10 @@ async fn a_fault_at_every_other_put_of_an_object_changes_no_result() {
         let bucket = Bucket::from_url_with(&url, config()).await.unwrap();
         bucket.election("a/b").with_ttl(MINUTE).campaign().await.unwrap().unlock().await.unwrap();
         for index in 1..=5 {
-            let log = bucket.log("a/b \u{e4}+").await.unwrap();
+            let log = bucket.log("a/b \u{e4}+", TOKEN).await.unwrap();
             assert_eq!(log.append(format!("r{index}")).await, Ok(index));
         }
-        bucket.log("a/b \u{e4}+").await.unwrap().truncate_prefix(3).await.unwrap();
+        bucket.log("a/b \u{e4}+", TOKEN).await.unwrap().truncate_prefix(3).await.unwrap();
         assert_eq!(read_all(&mut bucket.reader("a/b \u{e4}+")).await.unwrap(), "r3 r4 r5");
     }
 }
@@ -155,7 +155,7 @@ async fn a_download_may_outlast_the_timeout_while_data_arrives() {
     let Some(server) = server() else { return };
     let record = "x".repeat(60_000);
     let direct = Bucket::from_url(&server.url("slow")).await.unwrap();
-    direct.log("orders").await.unwrap().append(&record).await.unwrap();
+    direct.log("orders", TOKEN).await.unwrap().append(&record).await.unwrap();
 
     let relay = Relay::start(&server);
     let mut config = config();
@@ -164,7 +164,7 @@ async fn a_download_may_outlast_the_timeout_while_data_arrives() {
     relay.plan(|_| Fault::Trickle(Duration::from_millis(10)));
 
     let mut reader = bucket.reader("orders");
-    let (entry, log) = tokio::join!(reader.follow(), bucket.log("orders"));
+    let (entry, log) = tokio::join!(reader.follow(), bucket.log("orders", TOKEN));
     assert_eq!(entry.unwrap().data, record);
     assert_eq!(log.unwrap().append("r2").await, Ok(2));
 }
@@ -184,7 +184,7 @@ fn the_conformance_kit_passes() {
 async fn lists_longer_than_a_page_work() {
     let Some(server) = Server::start() else { return };
     let bucket = Bucket::from_url_with(&server.url("pages"), config()).await.unwrap();
-    let log = bucket.log("orders").await.unwrap();
+    let log = bucket.log("orders", TOKEN).await.unwrap();
     let records = Vec::from_iter((1..=1100).map(|index| format!("record{index}")));
     for record in &records {
         log.append(record).await.unwrap();

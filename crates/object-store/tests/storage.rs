@@ -9,7 +9,7 @@ use quorate_transactions::saga::{self, Definition, Outcome, SagaId, Sagas};
 use quorate_transactions::workflow::{Failed, Functions, Saga, Step, StepError, Workflows};
 use quorate_transport::TokioTimer;
 
-use crate::lab::Lab;
+use crate::lab::{Lab, TOKEN};
 
 #[test]
 fn the_conformance_kit_passes_in_memory() {
@@ -18,18 +18,18 @@ fn the_conformance_kit_passes_in_memory() {
 
 /// A process has no state that outlives it, so a drop is its crash.
 pub(crate) fn check_with_kit(bucket: &Bucket) {
-    let open = || block_on(bucket.storage("kit")).unwrap();
+    let open = || block_on(bucket.storage("kit", TOKEN)).unwrap();
     kit::storage::check_with_crash(open, |number| number, || {}).expect_passed();
 }
 
 #[tokio::test]
 async fn a_second_process_fences_the_first_for_good() {
     let Lab { bucket, .. } = Lab::new().await;
-    let first = bucket.storage("sagas").await.unwrap();
+    let first = bucket.storage("sagas", TOKEN).await.unwrap();
     first.append(WriteId(1), 7).unwrap();
     first.sync().await.unwrap();
 
-    let second = bucket.storage::<u64>("sagas").await.unwrap();
+    let second = bucket.storage::<u64>("sagas", TOKEN).await.unwrap();
     first.append(WriteId(2), 8).unwrap();
     assert!(matches!(first.sync().await, Err(StorageError::Fenced)));
     assert!(matches!(first.append(WriteId(3), 9), Err(StorageError::Fenced)));
@@ -40,13 +40,13 @@ async fn a_second_process_fences_the_first_for_good() {
 async fn a_sync_may_be_larger_than_any_object() {
     let Lab { bucket, .. } = Lab::new().await;
     let record = Bytes::from(vec![7; 3 << 20]);
-    let storage = bucket.storage("sagas").await.unwrap();
+    let storage = bucket.storage("sagas", TOKEN).await.unwrap();
     for write in 1..=15 {
         storage.append(WriteId(write), record.clone()).unwrap();
     }
     assert_eq!(storage.sync().await.unwrap(), WriteId(15));
 
-    let storage = bucket.storage::<Bytes>("sagas").await.unwrap();
+    let storage = bucket.storage::<Bytes>("sagas", TOKEN).await.unwrap();
     assert_eq!(storage.replay().filter(|it| it.as_ref().unwrap() == &record).count(), 15);
 }
 
@@ -67,7 +67,8 @@ async fn a_saga_moves_to_another_machine_without_a_disk() {
     let start = async |machine| {
         let mut config = HostConfig::new(NodeId(1), &data, [(NodeId(1), "127.0.0.1:0")]);
         config.bootstrap = machine == "a";
-        let host = Host::builder(config).storage(bucket.storages("shop")).start().await.unwrap();
+        let host =
+            Host::builder(config).storage(bucket.storages("shop", TOKEN)).start().await.unwrap();
         let functions = Functions::with_state(machine).with("trip", trip);
         (Workflows::on(&host, "sagas", functions).await.unwrap(), host)
     };
@@ -97,7 +98,7 @@ async fn a_graph_keeps_its_outcome_and_its_first_process_ends_as_fenced() {
     let mut processes = Vec::new();
     for machine in ["a", "b", "c"] {
         let config = saga::Config::new([Definition::new("trip").step("flight", &[])]);
-        let storage = bucket.storage("sagas").await.unwrap();
+        let storage = bucket.storage("sagas", TOKEN).await.unwrap();
         let act = move |_| async move { Ok(Bytes::from(machine)) };
         let (sagas, running) = Sagas::over(config, storage, TokioTimer::new(), act).unwrap();
         let running = tokio::spawn(running);

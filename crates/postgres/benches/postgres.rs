@@ -13,11 +13,11 @@ fn transactions(c: &mut Criterion) {
     let Some(server) = Server::with_settings(&[]) else { return };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let pool = runtime.block_on(PgPool::connect(&server.url("postgres"))).unwrap();
-    let database = runtime.block_on(Database::open(pool.clone(), Config::default())).unwrap();
+    let database = runtime.block_on(Database::open(pool.clone(), Config::new("shop"))).unwrap();
     let mut ids = 0_u128..;
     c.bench_function("postgres/a guarded request", |b| {
         b.iter(|| {
-            let call = Call::new(ids.next().unwrap().to_be_bytes(), "request");
+            let call = Call::new("ada", ids.next().unwrap().to_be_bytes(), "request");
             runtime.block_on(commit(&pool, async |tx| {
                 database.guard(tx, &call, async |_| Ok(Answer::Done("ok".into()))).await.map(drop)
             }));

@@ -13,12 +13,14 @@ use sha2::{Digest as _, Sha256};
 /// confirm and cancel operations of TCC, so that they are safe in any order. In a saga, a step is a
 /// try, and its compensation is a cancel.
 ///
-/// A key is any 1 to 1,024 bytes. Keys are shared by the whole schema, so prefix a key that a
-/// client chooses with the id of that client.
+/// A key is any 1 to 1,024 bytes. An idempotency key belongs to its caller. A barrier key has no
+/// scope, because a coordinator makes it unique.
 #[derive(Clone, Eq, PartialEq)]
 pub struct Call {
+    /// The key as the caller has sent it.
     pub(crate) key: Vec<u8>,
-    pub(crate) is_barrier: bool,
+    /// The caller of an idempotency key, or `None` for a barrier.
+    pub(crate) scope: Option<Vec<u8>>,
     pub(crate) operation: Operation,
     /// The hash of the request, which detects a key that is reused for a different request.
     pub(crate) fingerprint: [u8; 32],
@@ -42,25 +44,28 @@ pub enum Answer {
 }
 
 impl Call {
-    /// Returns a call with an idempotency key. `request` holds all parameters, in an encoding that
-    /// is the same for every retry. Only its SHA-256 is stored.
+    /// Returns a call with an idempotency key.
+    ///
+    /// `scope` names the caller that has chosen the key: an authenticated user, a tenant, or the
+    /// source of an event. Callers never get each other's answers. `request` holds all parameters,
+    /// in an encoding that is the same for every retry. Only hashes of the three are stored.
     #[doc(alias("idempotency", "inbox"))]
-    pub fn new(key: impl AsRef<[u8]>, request: impl AsRef<[u8]>) -> Self {
+    pub fn new(scope: impl AsRef<[u8]>, key: impl AsRef<[u8]>, request: impl AsRef<[u8]>) -> Self {
+        Self { scope: Some(scope.as_ref().to_vec()), ..Self::barrier(key, Operation::Try, request) }
+    }
+
+    /// Returns a try, a confirm or a cancel that the coordinator in another service has sent. All
+    /// three have the same `key`, such as [`Task::barrier_key`], and may have different requests.
+    #[doc(alias = "TCC")]
+    pub fn barrier(key: impl AsRef<[u8]>, operation: Operation, request: impl AsRef<[u8]>) -> Self {
         Self {
             key: key.as_ref().to_vec(),
-            is_barrier: false,
-            operation: Operation::Try,
+            scope: None,
+            operation,
             fingerprint: fingerprint(&[request.as_ref()]),
             try_fingerprint: None,
             saga: None,
         }
-    }
-
-    /// Returns a try, a confirm or a cancel that another service has sent. All three have the same
-    /// `key`, such as [`Task::barrier_key`], and may have different requests.
-    #[doc(alias = "TCC")]
-    pub fn barrier(key: impl AsRef<[u8]>, operation: Operation, request: impl AsRef<[u8]>) -> Self {
-        Self { is_barrier: true, operation, ..Self::new(key, request) }
     }
 
     /// Returns the barrier call for a saga task: a try for a step, or a cancel for a compensation.
@@ -94,6 +99,26 @@ impl Call {
     #[must_use]
     pub const fn operation(&self) -> Operation {
         self.operation
+    }
+
+    pub(crate) const fn is_barrier(&self) -> bool {
+        self.scope.is_none()
+    }
+
+    pub(crate) fn stored_key(&self) -> Vec<u8> {
+        match &self.scope {
+            Some(scope) => fingerprint(&[scope, &self.key]).into(),
+            None => self.key.clone(),
+        }
+    }
+
+    /// Differs from every fingerprint of release 0.1. Otherwise a caller could send the stored key
+    /// of another one, and get its row as a key of that release.
+    pub(crate) fn stored_fingerprint(&self) -> [u8; 32] {
+        match &self.scope {
+            Some(scope) => fingerprint(&[scope, &self.fingerprint]),
+            None => self.fingerprint,
+        }
     }
 }
 

@@ -105,7 +105,7 @@ const LIMITS: &str = "
 const EVENTS: &str = "
     delete from {schema}.events where ctid = any(array(
         select ctid from {schema}.events
-        where position < (select min(position) from {schema}.events) + $1
+        where position = any(array(select position from {schema}.events order by position limit $1))
             and position <= (select min(sent) from {schema}.relays)
             and expires_at < statement_timestamp()
         for update skip locked))";

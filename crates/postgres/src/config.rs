@@ -11,9 +11,17 @@ use crate::Error;
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Config {
-    /// The schema of the tables: any name of 1 to 63 bytes. Services that share a database need one
-    /// each. Default: `quorate`.
+    /// The name of the service, of 1 to 55 bytes. All its replicas have the same one. Services with
+    /// other names share none of its events, keys and sagas.
+    pub service: String,
+    /// The schema of the tables: any name of 1 to 63 bytes. Default: `quorate_` and the service.
     pub schema: String,
+    /// Whether the service takes the schema even if release 0.1 or another service has used it; see
+    /// [`adopt`](Self::adopt). Default: `false`.
+    pub adopts: bool,
+    /// States that no other schema has rows of this service. Its first start needs this if the
+    /// database has a schema of release 0.1, or an adopted one. Default: `false`.
+    pub starts_empty: bool,
     /// Whether `open` applies missing [`migrations`](crate::migrations). Default: `true`.
     pub migrates: bool,
     /// How long other replicas wait before they take over the sagas and relays of an unresponsive
@@ -42,7 +50,40 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns the default settings of a service, such as `shop`.
+    #[must_use]
+    pub fn new(service: impl Into<String>) -> Self {
+        let service = service.into();
+        Self {
+            schema: format!("quorate_{service}"),
+            service,
+            adopts: false,
+            starts_empty: false,
+            migrates: true,
+            lease: Duration::from_secs(15),
+            max_payload_bytes: PAYLOAD_BYTES_DEFAULT,
+            key_retention: DAY,
+            barrier_retention: 30 * DAY,
+            saga_retention: 7 * DAY,
+            event_retention: DAY,
+            cleanup_interval: Some(Duration::from_secs(60)),
+        }
+    }
+
+    /// Continues with the rows in `schema`, such as `quorate` of release 0.1, or the schema of a
+    /// renamed service. Keep this call for as long as the service exists.
+    ///
+    /// Several services may adopt one schema. They then share its events, keys and sagas.
+    #[must_use]
+    pub fn adopt(self, schema: impl Into<String>) -> Self {
+        Self { schema: schema.into(), adopts: true, ..self }
+    }
+
     pub(crate) fn check(&self) -> Result<(), Error> {
+        let is_blank = self.service.trim().is_empty();
+        if is_blank || self.service.len() > SERVICE_BYTES_MAX || self.service.contains('\0') {
+            return Err(Error::Invalid("`service` must be a name of 1 to 55 bytes, without NUL"));
+        }
         if !(LEASE_MIN..=DAY).contains(&self.lease) {
             return Err(Error::Invalid("`lease` must be from 100 ms to 1 day"));
         }
@@ -56,27 +97,12 @@ impl Config {
     }
 }
 
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            schema: "quorate".to_owned(),
-            migrates: true,
-            lease: Duration::from_secs(15),
-            max_payload_bytes: 1 << 20,
-            key_retention: DAY,
-            barrier_retention: 30 * DAY,
-            saga_retention: 7 * DAY,
-            event_retention: DAY,
-            cleanup_interval: Some(Duration::from_secs(60)),
-        }
-    }
-}
-
 #[cfg(feature = "serde")]
 quorate_core::serde_settings! {
     Config,
-    defaults: Self::default(),
+    defaults: Self::new(service),
     check: |config: &Self| config.check().and_then(|()| crate::migration::quote(&config.schema)),
+    required { service: String }
     readable {
         lease: Duration,
         key_retention: Duration,
@@ -85,7 +111,13 @@ quorate_core::serde_settings! {
         event_retention: Duration,
         cleanup_interval: Option<Duration>,
     }
-    plain { schema: String, migrates: bool, max_payload_bytes: usize }
+    plain {
+        schema: String,
+        adopts: bool,
+        starts_empty: bool,
+        migrates: bool,
+        max_payload_bytes: usize,
+    }
 }
 
 /// Converts `duration` for `make_interval(secs => ..)`, capped so that timestamps cannot overflow.
@@ -98,7 +130,12 @@ pub(crate) const KEY_BYTES_MAX: usize = 1024;
 
 pub(crate) const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// Leaves room for the prefix in the name of the schema.
+const SERVICE_BYTES_MAX: usize = 55;
+
 const LEASE_MIN: Duration = Duration::from_millis(100);
+
+pub(crate) const PAYLOAD_BYTES_DEFAULT: usize = 1 << 20;
 
 /// A quarter of the largest message in PostgreSQL's wire protocol.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 256 << 20;

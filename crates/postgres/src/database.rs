@@ -46,9 +46,7 @@ use crate::{Config, Error, cleanup, link, pool};
 /// use quorate_postgres::{Config, Database, Error};
 ///
 /// async fn open(pool: sqlx::PgPool) -> Result<Database, Error> {
-///     let mut config = Config::default();
-///     config.schema = "billing".into();
-///     Database::open(pool, config).await
+///     Database::open(pool, Config::new("billing")).await
 /// }
 /// ```
 #[derive(Clone)]
@@ -78,8 +76,9 @@ impl Database {
     /// # Errors
     ///
     /// [`Error::NoSchema`], [`Error::NoMigration`], [`Error::NewerSchema`] or [`Error::NoRight`] if
-    /// the schema is unusable. [`Error::Invalid`] for a wrong setting. A failed migration changes
-    /// nothing.
+    /// the schema is unusable. [`Error::NotAdopted`] or [`Error::OtherSchema`] if it is unclear
+    /// which rows belong to the service. [`Error::Invalid`] for a wrong setting. A failed call
+    /// changes nothing.
     pub async fn open(pool: PgPool, config: Config) -> Result<Self, Error> {
         Self::start(pool, None, config).await
     }
@@ -147,6 +146,10 @@ impl Database {
 
     pub(crate) fn config(&self) -> &Config {
         &self.0.config
+    }
+
+    pub(crate) fn catalog(&self) -> &Catalog {
+        &self.0.catalog
     }
 
     pub(crate) fn pool_health(&self) -> &pool::Health {

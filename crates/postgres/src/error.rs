@@ -37,6 +37,24 @@ pub enum Error {
         /// Why this replica has not applied it.
         reason: String,
     },
+    /// The schema has rows of release 0.1, or belongs to another service. Nothing has changed.
+    #[error(
+        "the schema {schema:?} was used by release 0.1 or by another service: if its rows belong \
+         to this service, add `.adopt({schema:?})` to the `Config`; else choose another schema"
+    )]
+    NotAdopted {
+        /// The name.
+        schema: String,
+    },
+    /// The service would start without rows, but another schema may have them. Nothing has changed.
+    #[error(
+        "the schema {schema:?} may have sagas, events and keys of this service: to continue with \
+         them, add `.adopt({schema:?})` to the `Config`; for a new service, set `starts_empty`"
+    )]
+    OtherSchema {
+        /// The name of the other schema.
+        schema: String,
+    },
     /// A later version of this crate has migrated the schema.
     #[error(
         "the schema has version {found}, but this binary knows only version {known}: upgrade \

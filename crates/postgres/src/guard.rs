@@ -9,6 +9,7 @@
 
 use bytes::Bytes;
 use quorate_transactions::{Barrier, Gate, Operation};
+use sqlx::postgres::PgRow;
 use sqlx::{PgConnection, PgTransaction, Row as _};
 
 use crate::config::{KEY_BYTES_MAX, seconds};
@@ -59,18 +60,24 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// The error of `work`. [`Error::Mismatch`] if the key was used for another request, and
-    /// [`Error::TooLarge`] for a long key or answer. Above the isolation level `READ COMMITTED`, a
-    /// concurrent retry gets a [conflict](Error::is_conflict).
+    /// The error of `work`. [`Error::Mismatch`] if the key was used for another request,
+    /// [`Error::Invalid`] for an empty key or scope, and [`Error::TooLarge`] for a long key or
+    /// answer. Above the isolation level `READ COMMITTED`, a concurrent retry gets a
+    /// [conflict](Error::is_conflict).
     ///
     /// # Examples
     ///
     /// ```no_run
     /// use quorate_postgres::{Answer, Call, Database, Error};
     ///
-    /// async fn charge(database: &Database, key: &str, cents: i64) -> Result<Answer, Error> {
+    /// async fn charge(
+    ///     database: &Database,
+    ///     user: &str,
+    ///     key: &str,
+    ///     cents: i64,
+    /// ) -> Result<Answer, Error> {
     ///     let mut tx = database.pool().begin().await?;
-    ///     let call = Call::new(key, cents.to_be_bytes());
+    ///     let call = Call::new(user, key, cents.to_be_bytes());
     ///     let guarded = database.guard(&mut tx, &call, async |tx| {
     ///         let insert = sqlx::query("insert into charges values ($1)");
     ///         insert.bind(cents).execute(&mut **tx).await?;
@@ -124,11 +131,16 @@ impl Database {
 
     /// Locks the key of `call`, and decides whether its work runs.
     async fn enter(&self, tx: &mut PgConnection, call: &Call) -> Result<Admission, Error> {
-        if call.key.is_empty() {
-            // An empty key is usually a missing one, and would make unrelated requests duplicates.
-            return Err(Error::Invalid("the key of a call must not be empty"));
+        if call.key.is_empty() || call.scope.as_ref().is_some_and(Vec::is_empty) {
+            // An empty value is usually a missing one. It would make unrelated requests duplicates.
+            return Err(Error::Invalid("the key and the scope of a call must not be empty"));
         }
         check_length("key", &call.key, KEY_BYTES_MAX)?;
+
+        let former = self.former_answer(tx, call).await.map_err(|error| self.explain(error))?;
+        if let Some(answer) = former {
+            return Ok(Admission::Answered(answer));
+        }
 
         let known = self.lock_key(tx, call).await.map_err(|error| self.explain(error))?;
         let KeyState { mut barrier, fingerprint, answer, is_other_try } = known;
@@ -142,7 +154,7 @@ impl Database {
             };
         }
 
-        let is_same_request = fingerprint.is_none_or(|first| first == call.fingerprint);
+        let is_same_request = fingerprint.is_none_or(|first| first == call.stored_fingerprint());
         Ok(Admission::Answered(match barrier.enter(call.operation) {
             Gate::Run => return Ok(Admission::Run(barrier)),
             // A confirm without a successful try, or a cancel after a confirm.
@@ -164,20 +176,37 @@ impl Database {
         }))
     }
 
+    /// Returns the answer that release 0.1 has stored for the same key and request. Its keys have
+    /// no scope, so another request under the key may be of another caller, and is a new one.
+    async fn former_answer(
+        &self,
+        tx: &mut PgConnection,
+        call: &Call,
+    ) -> sqlx::Result<Option<Answer>> {
+        if call.is_barrier() || !self.catalog().has_former_keys {
+            return Ok(None);
+        }
+        let find = sqlx::query(self.sql(FIND_FORMER)).bind(&call.key).bind(call.fingerprint);
+        let Some(row) = find.fetch_optional(tx).await? else { return Ok(None) };
+
+        let answer = Bytes::copy_from_slice(row.try_get("answer")?);
+        let is_refused = barrier_of(&row)? == suspended();
+        Ok(Some(if is_refused { Answer::Refused(answer) } else { Answer::Done(answer) }))
+    }
+
     /// Locks the row of the key, creating it if needed, and extends its expiry.
     async fn lock_key(&self, tx: &mut PgConnection, call: &Call) -> sqlx::Result<KeyState> {
         let config = self.config();
         let retention =
-            if call.is_barrier { config.barrier_retention } else { config.key_retention };
+            if call.is_barrier() { config.barrier_retention } else { config.key_retention };
         let row = sqlx::query(self.sql(LOCK))
-            .bind(&call.key)
-            .bind(call.is_barrier)
+            .bind(call.stored_key())
+            .bind(call.is_barrier())
             .bind(call.saga.map(|id| id.0.to_string()))
             .bind(seconds(retention))
             .fetch_one(tx)
             .await?;
 
-        let state = u8::try_from(row.try_get::<i16, _>("state")?).unwrap_or(u8::MAX);
         let is_try = call.operation == Operation::Try;
         let answer: Option<Vec<u8>> = row.try_get(if is_try { "answer" } else { "end_answer" })?;
 
@@ -192,7 +221,7 @@ impl Database {
 
         Ok(KeyState {
             is_other_try: !is_try && has_other_request,
-            barrier: Barrier::try_from(state).map_err(sqlx::Error::decode)?,
+            barrier: barrier_of(&row)?,
             fingerprint: row.try_get(if is_try { "fingerprint" } else { "end_fingerprint" })?,
             answer: answer.map(Bytes::from),
         })
@@ -209,16 +238,21 @@ impl Database {
         check_length("answer", answer, self.config().max_payload_bytes)?;
         let statement = if call.operation == Operation::Try { STORE_TRY } else { STORE_END };
         sqlx::query(self.sql(statement))
-            .bind(&call.key)
-            .bind(call.is_barrier)
+            .bind(call.stored_key())
+            .bind(call.is_barrier())
             .bind(i16::from(u8::from(barrier)))
-            .bind(call.fingerprint)
+            .bind(call.stored_fingerprint())
             .bind(answer)
             .execute(tx)
             .await
             .map_err(|error| self.explain(error))?;
         Ok(())
     }
+}
+
+fn barrier_of(row: &PgRow) -> sqlx::Result<Barrier> {
+    let state = u8::try_from(row.try_get::<i16, _>("state")?).unwrap_or(u8::MAX);
+    Barrier::try_from(state).map_err(sqlx::Error::decode)
 }
 
 /// Returns the barrier state for a refused try. It is the same as after an early cancel: no
@@ -229,6 +263,12 @@ fn suspended() -> Barrier {
     debug_assert_eq!(gate, Gate::NullCancel);
     barrier
 }
+
+/// The row lock makes the commit wait for a synchronous standby, like that of [`LOCK`].
+const FIND_FORMER: &str = "
+    select state, answer from {schema}.keys
+    where key = $1 and not is_barrier and fingerprint = $2 and expires_at > statement_timestamp()
+    for key share";
 
 /// An upsert, because `select .. for update` cannot lock a row that does not exist yet.
 const LOCK: &str = "

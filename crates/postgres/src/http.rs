@@ -37,6 +37,7 @@ use crate::{Database, Error};
 /// | request | response |
 /// |---|---|
 /// | a retry | the stored status, headers and body, and `Idempotent-Replayed: true` |
+/// | no caller | 401 |
 /// | a retry while the first request runs, on any replica | 409 |
 /// | the same key with another method, path, query or body | 422 |
 /// | no key; an empty one, a long one, or two | 400 |
@@ -50,6 +51,8 @@ use crate::{Database, Error};
 /// | below 400 | commit | gets the response |
 /// | 401, 403, 408, 409, 425, 429, 5xx; it panics or is dropped | roll back | runs again |
 /// | another 4xx | roll back | gets the response |
+///
+/// `Set-Cookie` and header values that are marked as sensitive are neither stored nor replayed.
 ///
 /// Do not put this layer on routes that call [`Database::guard`] for a saga. A 4xx response would
 /// roll back the refusal that the guard has to store.
@@ -70,7 +73,7 @@ use crate::{Database, Error};
 ///
 /// fn routes(database: &Database) -> Router {
 ///     let layer = IdempotencyLayer::new(database, |request| {
-///         request.headers.get("x-api-key").map(|key| key.as_bytes().to_vec()).unwrap_or_default()
+///         request.headers.get("x-api-key").map(|key| key.as_bytes().to_vec())
 ///     });
 ///     Router::new().route("/notes", post(add_note)).layer(layer)
 /// }
@@ -91,13 +94,14 @@ pub struct IdempotencyLayer {
     /// A percent-encoded URL, which is safe to embed in JSON and in a header.
     documentation: Arc<str>,
     requires_key: bool,
+    requires_caller: bool,
     /// The statement that begins each transaction.
     begin: &'static str,
     idle_timeout: Duration,
 }
 
 /// Returns the user or tenant of a request.
-type Identify = dyn Fn(&Parts) -> Vec<u8> + Send + Sync;
+type Identify = dyn Fn(&Parts) -> Option<Vec<u8>> + Send + Sync;
 /// Reduces a request body to the bytes that must be equal in every retry.
 type Summarize = dyn Fn(&Parts, &[u8]) -> Vec<u8> + Send + Sync;
 
@@ -118,14 +122,15 @@ pub struct Idempotency<S> {
 pub struct RequestTransaction(Arc<Mutex<Option<PgTransaction<'static>>>>);
 
 impl IdempotencyLayer {
-    /// Makes a layer that requires a key.
+    /// Makes a layer that requires a key and a caller.
     ///
     /// `caller` returns the user or tenant of a request. Keys are scoped to their caller, so
     /// callers cannot read each other's responses. Use a value that stays the same across retries,
-    /// unlike an access token that may be refreshed. Only its SHA-256 is stored.
+    /// unlike an access token that may be refreshed. An empty value counts as `None`. Only hashes
+    /// of the caller and the key are stored.
     pub fn new(
         database: &Database,
-        caller: impl Fn(&Parts) -> Vec<u8> + Send + Sync + 'static,
+        caller: impl Fn(&Parts) -> Option<Vec<u8>> + Send + Sync + 'static,
     ) -> Self {
         let idle_timeout = Duration::from_secs(60);
         Self {
@@ -134,12 +139,20 @@ impl IdempotencyLayer {
             summarize: None,
             documentation: problem::DRAFT.into(),
             requires_key: true,
+            requires_caller: true,
             begin: "begin",
             idle_timeout,
         }
     }
 
-    /// Accepts requests without a key. They get a transaction, but each retry runs again.
+    /// Accepts keys without a caller, as on a sign-up form. These keys share one scope, so any
+    /// client that sends the same key and request gets the same response.
+    pub fn anonymous(self) -> Self {
+        Self { requires_caller: false, ..self }
+    }
+
+    /// Accepts requests without a key. They need no caller and get a transaction, but each retry
+    /// runs again.
     pub fn with_optional_key(self) -> Self {
         Self { requires_key: false, ..self }
     }

@@ -1,9 +1,12 @@
 //! Creates the schema, and checks that this version and this role can use it.
 //!
-//! The first migration creates the schema, and sets its version. The later ones, called
-//! *additions*, leave that version unchanged, and are recognized by their columns.
+//! The first migration creates the schema. The later ones, called *additions*, are recognized by
+//! their effects, because the restore of an older dump undoes only a part of them.
 
 mod additions;
+mod owner;
+
+use std::iter;
 
 use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 
@@ -15,7 +18,7 @@ use crate::pool::IS_READ_ONLY;
 use crate::saga::restored;
 use crate::{Config, Error};
 
-/// Returns the SQL of all migrations for `schema`, oldest first, for your own migration tool.
+/// Returns the SQL of all migrations for a [`Config::schema`], oldest first, for your own tool.
 ///
 /// Apply each one in a transaction, and turn [`Config::migrates`] off. The role then needs only
 /// `usage` on the schema, and `select`, `insert`, `update` and `delete` on its tables. No extension
@@ -30,13 +33,13 @@ use crate::{Config, Error};
 /// # Examples
 ///
 /// ```
-/// let migrations = quorate_postgres::migrations("billing")?;
-/// assert!(migrations[0].contains(r#"create table "billing".outbox"#));
+/// let migrations = quorate_postgres::migrations("quorate_shop")?;
+/// assert!(migrations[0].contains(r#"create table "quorate_shop".outbox"#));
 /// # Ok::<(), quorate_postgres::Error>(())
 /// ```
 pub fn migrations(schema: &str) -> Result<Vec<String>, Error> {
     let schema = quote(schema)?;
-    let files = FILES.iter().copied().chain(ADDITIONS.map(|addition| addition.file));
+    let files = iter::once(FIRST).chain(ADDITIONS.map(|addition| addition.file));
     Ok(files.map(|file| file.replace(FILE_SCHEMA, &schema)).collect())
 }
 
@@ -49,6 +52,8 @@ pub(crate) struct Catalog {
     database: String,
     /// Whether a column of type `text` takes every character except NUL.
     pub(crate) takes_unicode: bool,
+    /// Whether the schema may have idempotency keys of release 0.1, which are not hashed.
+    pub(crate) has_former_keys: bool,
 }
 
 impl Catalog {
@@ -65,7 +70,7 @@ impl Catalog {
 
         let names = sqlx::query_as(NAMES).persistent(false);
         let (role, database, takes_unicode) = names.fetch_one(&mut *tx).await?;
-        let catalog = Self { schema, role, database, takes_unicode };
+        let mut catalog = Self { schema, role, database, takes_unicode, has_former_keys: false };
 
         match catalog.prepare(&mut tx, config).await {
             Ok(()) => tx.commit().await?,
@@ -90,8 +95,8 @@ impl Catalog {
         }
     }
 
-    /// Applies the missing migrations, and checks the rights on all tables.
-    async fn prepare(&self, tx: &mut PgConnection, config: &Config) -> Result<(), Error> {
+    /// Applies the missing migrations, and checks the rights and the owner.
+    async fn prepare(&mut self, tx: &mut PgConnection, config: &Config) -> Result<(), Error> {
         // `create .. if not exists` fails if it runs concurrently, so replicas take turns.
         let lock = lock_number(&[b"migration", config.schema.as_bytes()]);
         sqlx::query("select pg_advisory_xact_lock($1)").bind(lock).execute(&mut *tx).await?;
@@ -105,18 +110,15 @@ impl Catalog {
             found = usize::try_from(version).unwrap_or_default();
         }
 
-        let Some(missing) = FILES.get(found..) else {
-            return Err(Error::NewerSchema { found, known: FILES.len() });
-        };
-        if !missing.is_empty() && !config.migrates {
+        if found > NEWEST_VERSION {
+            return Err(Error::NewerSchema { found, known: NEWEST_VERSION });
+        }
+        let is_new = found == 0;
+        if is_new && !config.migrates {
             return Err(Error::NoSchema { schema: self.schema.clone() });
         }
-        if found == 0 {
-            // Except at the first start, the URL or `schema` is wrong.
-            event!(warn, "started without data", database = self.database, schema = self.schema);
-        }
-        for file in missing {
-            self.apply(tx, file, has_version.is_some()).await?;
+        if is_new {
+            self.create(tx, has_version.is_some()).await?;
         }
         for addition in &ADDITIONS {
             self.extend(tx, config, addition).await?;
@@ -124,25 +126,21 @@ impl Catalog {
         self.check_rights(tx).await?;
 
         let is_read_only: bool = sqlx::query_scalar(IS_READ_ONLY).fetch_one(&mut *tx).await?;
-        if !is_read_only {
-            // A dump of only the schema lacks the single rows of `numbering` and `lineage`.
-            sqlx::query(self.sql(SEED)).execute(&mut *tx).await?;
-            self.check_for_restore(tx, found == 0).await?;
+        self.claim(tx, config, is_read_only).await?;
+        self.has_former_keys =
+            sqlx::query_scalar(self.sql(owner::HAS_FORMER_KEYS)).fetch_one(&mut *tx).await?;
+        if is_read_only {
+            return Ok(());
         }
-        Ok(())
-    }
 
-    /// Parks the open sagas after a restore. In a new schema, prepares to detect a later one.
-    async fn check_for_restore(&self, tx: &mut PgConnection, is_new: bool) -> sqlx::Result<()> {
         if is_new {
-            return sqlx::query(self.sql(restored::NOTE_CREATION)).execute(tx).await.map(drop);
+            // Except at the first start, the URL or the name of the service is wrong.
+            event!(warn, "started without data", database = self.database, schema = self.schema);
+            sqlx::query(self.sql(SEED)).execute(&mut *tx).await?;
+            sqlx::query(self.sql(restored::NOTE_CREATION)).execute(&mut *tx).await?;
         }
-
-        let noted = sqlx::query(self.sql(restored::NOTE_RESTORE)).execute(&mut *tx).await?;
-        if noted.rows_affected() > 0 {
-            restored::report(&sqlx::query(self.sql(restored::PARK)).execute(tx).await?);
-        }
-        Ok(())
+        // A dump of only the schema lacks the single rows of `numbering` and `lineage`.
+        Ok(restored::seed_and_check(self, tx).await?)
     }
 
     /// Fails with the first privilege on a table that the role lacks.
@@ -154,16 +152,11 @@ impl Catalog {
         }
     }
 
-    /// Runs one of [`FILES`]. `has_schema` says whether the schema exists already.
-    async fn apply(
-        &self,
-        tx: &mut PgConnection,
-        file: &str,
-        has_schema: bool,
-    ) -> Result<(), Error> {
+    /// Runs the first migration. `has_schema` says whether the schema exists already.
+    async fn create(&self, tx: &mut PgConnection, has_schema: bool) -> Result<(), Error> {
         let Self { schema, role, database, .. } = self;
         // `create schema if not exists` needs a right on the database even if the schema exists.
-        let file = if has_schema { &file.replace(CREATE_SCHEMA, "") } else { file };
+        let file = if has_schema { &FIRST.replace(CREATE_SCHEMA, "") } else { FIRST };
         let applied = sqlx::raw_sql(AssertSqlSafe(file.replace(FILE_SCHEMA, schema))).execute(tx);
         let Err(error) = applied.await else { return Ok(()) };
 
@@ -209,9 +202,11 @@ fn message_of(error: &sqlx::Error) -> String {
         .map_or_else(|| error.to_string(), |server| server.message().to_owned())
 }
 
-/// The migrations that set the version. The file at index `n` creates version `n + 1`. A released
-/// file never changes.
-const FILES: &[&str] = &[include_str!("../migrations/0001_quorate.sql")];
+/// A released migration never changes.
+const FIRST: &str = include_str!("../migrations/0001_quorate.sql");
+
+/// The version that the last migration sets.
+const NEWEST_VERSION: usize = 2;
 
 /// The schema name in the migration files, which is replaced by the configured one.
 const FILE_SCHEMA: &str = r#""quorate""#;
@@ -232,6 +227,7 @@ const TABLES: &[&str] = &[
     "saga_signals",
     "limits",
     "leases",
+    "services",
 ];
 
 const NAMES: &str = "

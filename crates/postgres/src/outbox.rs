@@ -8,9 +8,9 @@
 //!              id 4, 7      in the order of their ids    position 8, 9
 //! ```
 //!
-//! Transactions do not commit in the order of their row ids, so a relay that followed the ids would
-//! skip events. Instead, the relay gives each event a *position* after it has committed. A long
-//! transaction delays only its own events.
+//! An event gets its row id just before its commit. Concurrent commits can still become visible in
+//! another order, so a relay that followed the ids would skip events. Instead, the relay gives each
+//! committed event a *position*. A long transaction delays only its own events.
 //!
 //! # Consumers
 //!
@@ -27,18 +27,10 @@
 //!
 //! # Failovers and restores
 //!
-//! When the database has lost commits, positions jump above all earlier ones, so that consumers do
-//! not mistake new events for duplicates. An event whose position was lost may arrive again, with
-//! the same [`Event::id`].
-//!
-//! Some losses are only detected by replicas that keep running: a restored disk snapshot, a
-//! recreated schema, and a dump from before the second migration. The same goes for a failover if
-//! the server forbids `pg_control_system` or `pg_current_wal_lsn`. In these cases, advance the
-//! positions yourself before you start the replicas:
-//!
-//! ```sql
-//! update quorate.numbering set last_position = extract(epoch from now()) * 1e6;
-//! ```
+//! The database may lose commits, so positions jump to the time in microseconds whenever a relay
+//! takes over or the server restarts. Consumers therefore never mistake new events for duplicates,
+//! unless the clock of the server goes back too. An event whose position was lost may arrive again,
+//! with the same [`Event::id`].
 
 mod event;
 mod lineage;
@@ -114,9 +106,9 @@ quorate_core::serde_settings! {
 impl Database {
     /// Adds an event to `tx`. A [`Relay`] sends it after the commit.
     ///
-    /// Events of one transaction keep their order. **To order the events of one key across
-    /// transactions, lock or update that key's row before you publish.** Otherwise two transactions
-    /// can publish in one order, and change the row in the other.
+    /// Events of one transaction keep their order. If two transactions change the same row, their
+    /// events have the order of those changes, whether they publish before or after them. A
+    /// deferred trigger provides that, so `set constraints all immediate` turns it off.
     ///
     /// # Errors
     ///

@@ -24,8 +24,10 @@
 //!
 //! # Failovers and restores
 //!
-//! After the restore of a dump, the replicas park its open sagas, because they may have been
-//! compensated since. Other losses look like an ordinary failover, and park nothing.
+//! After the restore of a dump or a base backup, and after a point-in-time recovery, the replicas
+//! park the open sagas, because they may have been compensated since. A failover and maintenance
+//! park nothing. A restored disk snapshot looks like a crash, so announce it as `docs/operating.md`
+//! in the repository shows.
 //!
 //! An asynchronous standby or a backup lacks the latest commits. A step whose result was lost runs
 //! again with the same key. If a whole saga is lost, its effects at other services remain, and a

@@ -29,8 +29,9 @@
 //! # The server
 //!
 //! - Set `max_prepared_transactions` to at least `max_connections`. It is 0 by default.
-//! - Only the role that has prepared a transaction can finish it, so do not change the role within
-//!   the work. The role needs `pg_control_system()`, which is public by default.
+//! - Only a superuser or the role that has prepared a transaction can finish it. Work that has
+//!   switched its role is therefore refused, unless it ends with `reset role`.
+//! - The role needs `pg_control_system()`, which is public by default.
 //! - Work with temporary tables, `LISTEN` or `NOTIFY` cannot be prepared.
 //! - A prepared transaction holds back `VACUUM`. Alert on old rows in `pg_prepared_xacts`.
 //! - A failover to an asynchronous standby can lose a branch, like any other commit.
@@ -83,6 +84,9 @@ pub enum ResourceError {
          its work on its own pool"
     )]
     OtherDatabase,
+    /// The work has switched to a role whose prepared transactions this resource cannot finish.
+    #[error("the work has switched its role: end it with `reset role`")]
+    OtherRole,
     /// The server is a standby, so its data may be stale.
     #[error("the server is a standby: point the address at the primary")]
     Standby,
@@ -92,8 +96,16 @@ struct Shared {
     name: String,
     pool: PgPool,
     second_phase_pool: PgPool,
-    /// The last verified [`IDENTITY`] of the database behind `second_phase_pool`. Initially empty.
-    identity: Mutex<String>,
+    /// The last origin whose branches `second_phase_pool` was found to reach.
+    verified: Mutex<Option<Origin>>,
+}
+
+/// The database and the role of a branch.
+#[derive(Eq, PartialEq)]
+struct Origin {
+    /// See [`IDENTITY`].
+    identity: String,
+    role: String,
 }
 
 impl Postgres {
@@ -110,7 +122,7 @@ impl Postgres {
             name: name.into(),
             pool,
             second_phase_pool,
-            identity: Mutex::default(),
+            verified: Mutex::default(),
         }))
     }
 
@@ -132,14 +144,22 @@ impl Postgres {
         Ok(was_prepared)
     }
 
-    /// Checks that the second phase would reach the database `identity`. A success is cached.
-    async fn check_identity(&self, identity: &str) -> Result<(), BoxError> {
-        if *self.0.identity.lock() != identity {
-            let mut connection = self.check_out().await?;
-            connection.check_identity(identity).await?;
-            connection.release();
-            identity.clone_into(&mut self.0.identity.lock());
+    /// Checks that the second phase could finish a branch from `origin`. A success is cached.
+    async fn check_origin(&self, origin: Origin) -> Result<(), BoxError> {
+        if self.0.verified.lock().as_ref() == Some(&origin) {
+            return Ok(());
         }
+
+        let mut connection = self.check_out().await?;
+        connection.check_identity(&origin.identity).await?;
+        let row = single_row(connection.run(ROLE.to_owned()).await?)?;
+        connection.release();
+
+        let is_superuser: bool = row.try_get(1)?;
+        if row.try_get::<&str, _>(0)? != origin.role && !is_superuser {
+            return Err(ResourceError::OtherRole.into());
+        }
+        *self.0.verified.lock() = Some(origin);
         Ok(())
     }
 
@@ -173,6 +193,8 @@ impl Resource for Postgres {
 
     async fn prepared(&self) -> Result<Vec<Xid>, BoxError> {
         let mut connection = self.check_out().await?;
+        // The coordinator calls this at its start, which then shows a wrong setup.
+        connection.check_server().await?;
         let rows = connection.run(PREPARED.to_owned()).await?;
         connection.release();
 
@@ -188,7 +210,8 @@ impl Resource for Postgres {
     ///
     /// The format is the text `1 SYSTEM/DATABASE EPOCH TRANSACTION`, where 1 is its version.
     async fn receipt(&self, work: &mut Self::Work) -> Result<Bytes, BoxError> {
-        let query = format!("select {IDENTITY}, {EPOCH}, txid_current(), {IS_DISABLED}");
+        let query =
+            format!("select {IDENTITY}, {EPOCH}, txid_current(), {IS_DISABLED}, current_user");
         let row = single_row(run_if_open(work, &query).await?)?;
         let identity: &str = row.try_get(0)?;
         let epoch: &str = row.try_get(1)?;
@@ -198,7 +221,7 @@ impl Resource for Postgres {
             return Err(ResourceError::Disabled.into());
         }
 
-        self.check_identity(identity).await?;
+        self.check_origin(Origin { identity: identity.to_owned(), role: row.try_get(4)? }).await?;
         Ok(format!("1 {identity} {epoch} {transaction}").into())
     }
 
@@ -260,6 +283,19 @@ impl Checkout {
         Ok(())
     }
 
+    /// Tests the conditions that the module lists.
+    async fn check_server(&mut self) -> Result<(), BoxError> {
+        let query = format!("select {IS_DISABLED}, pg_is_in_recovery(), {IDENTITY}");
+        let row = single_row(self.run(query).await?)?;
+        if row.try_get(0)? {
+            return Err(ResourceError::Disabled.into());
+        }
+        if row.try_get(1)? {
+            return Err(ResourceError::Standby.into());
+        }
+        Ok(())
+    }
+
     /// Returns the connection to the pool.
     fn release(mut self) {
         self.0 = None;
@@ -302,6 +338,8 @@ const IDENTITY: &str = "
 const EPOCH: &str = "
     (select concat(to_char(stats_reset at time zone 'UTC', 'YYYYMMDDHH24MISSUS'))
      from pg_stat_archiver)";
+
+const ROLE: &str = "select current_user, rolsuper from pg_roles where rolname = current_user";
 
 const IS_DISABLED: &str = "current_setting('max_prepared_transactions') = '0'";
 

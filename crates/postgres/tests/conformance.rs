@@ -1,5 +1,5 @@
 //! The rows of version 1 of the schema. Later versions must continue from them. `http.rs` has a
-//! stored response.
+//! stored response, and `services.rs` has stored keys.
 
 use bytes::Bytes;
 use quorate_postgres::saga::{Outcome, SagaId};
@@ -31,20 +31,13 @@ fn the_additions_never_change() {
 }
 
 #[tokio::test]
-async fn a_stored_key_answers_a_repeat_and_a_new_one_has_the_same_hash() {
+async fn the_hashes_of_a_key_never_change() {
     let Some(lab) = Lab::new().await else { return };
-    let hash = r"\xe5849bf8b94b545e77406dac9b91150585fbb72984a973c11de64a27eef8a5f1";
-    lab.run(&format!(
-        "insert into quorate.keys (key, is_barrier, state, fingerprint, answer, expires_at)
-         values ('old', false, 1, '{hash}', 'stored', 'infinity')"
-    ))
-    .await;
-    for (key, answer) in [("old", "stored"), ("new", "ran")] {
-        let call = Call::new(key, "tea");
-        assert_eq!(guard(&lab.database, &call, done("ran")).await.unwrap(), done(answer));
-    }
-    let columns = "select state, fingerprint from quorate.keys where key = 'new'";
-    assert_eq!(lab.show(columns).await, format!("1|{hash}"));
+    _ = guard(&lab.database, &Call::new("ada", "new", "tea"), done("ran")).await.unwrap();
+    let key = r"\xc84d4512f6be5dec31321fe5a2a12f2b09f7366d8dae32bb81c36ee4b1027f6a";
+    let request = r"\x3db9586efdfe0f81b1ebb3adac6c135bc70d8da10266f2411185d8b07caf473c";
+    let columns = "select state, key, fingerprint from quorate.keys";
+    assert_eq!(lab.show(columns).await, format!("1|{key}|{request}"));
 }
 
 /// The open saga has booked its flight, and has tried its card once.

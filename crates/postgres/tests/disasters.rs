@@ -30,6 +30,7 @@ struct Replica {
 async fn all_surviving_work_arrives_and_no_effect_reaches_another_saga() {
     let Some(first) = Lab::alone(&["fsync = off"]).await else { return };
     let Some(airline) = Lab::new().await else { return };
+    first.use_real_positions().await;
     first.run("create table orders (id serial, customer integer)").await;
     airline.run("create table seats (customer integer, change integer)").await;
     let proxy = Proxy::start(&first).await;

@@ -12,7 +12,7 @@ use crate::lab::{Lab, open, soon};
 #[tokio::test]
 async fn five_replicas_lead_in_turn_through_a_pooler() {
     let Some(lab) = Lab::new().await else { return };
-    let Some(pooler) = Pooler::start(&lab.server) else { return };
+    let Some(pooler) = Pooler::start(&lab.server, "shop") else { return };
     let last_token = AtomicU64::new(0);
 
     let replicas = ["a", "b", "c", "d", "e"].map(async |name| {

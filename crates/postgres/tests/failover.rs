@@ -32,6 +32,7 @@ fn assert_follows(new: &[Event], lost: &[Event]) {
 #[tokio::test]
 async fn positions_jump_after_a_failover_to_an_asynchronous_standby() {
     let Some(lab) = Lab::alone(&["fsync = off"]).await else { return };
+    lab.use_real_positions().await;
     deliver(&lab, 5).await;
     let standby = lab.standby().await;
     standby.server.shut_down();
@@ -41,13 +42,12 @@ async fn positions_jump_after_a_failover_to_an_asynchronous_standby() {
     let new = deliver(&standby, 30).await;
     assert_eq!(new.len(), 30);
     assert_follows(&new, &lost);
-    assert_eq!(deliver(&standby, 1).await[0].position, new[29].position + 1);
-    assert!(has_metric(&standby.database, "position_jumps_total 1").await);
 }
 
 #[tokio::test]
 async fn positions_jump_after_each_restore_of_a_dump() {
     let Some(lab) = Lab::new().await else { return };
+    lab.use_real_positions().await;
     deliver(&lab, 5).await;
     let dump = lab.server.dump(&lab.name, &["--clean"]);
     let mut lost = deliver(&lab, 20).await;
@@ -62,7 +62,10 @@ async fn positions_jump_after_each_restore_of_a_dump() {
     }
 
     // The gap is no backlog.
-    lab.run("update quorate.relay_status set sent = 4").await;
+    lab.run(
+        "update quorate.relay_status set sent = (select min(position) + 3 from quorate.events)",
+    )
+    .await;
     assert_eq!(lab.show("select unsent from quorate.relay_status").await, "31");
     assert!(has_metric(&lab.database, "unsent_events 31").await);
 }
@@ -70,6 +73,7 @@ async fn positions_jump_after_each_restore_of_a_dump() {
 #[tokio::test]
 async fn an_event_that_is_numbered_again_keeps_its_id() {
     let Some(lab) = Lab::new().await else { return };
+    lab.use_real_positions().await;
     lab.publish(&["a"]).await;
     let dump = lab.server.dump(&lab.name, &["--clean"]);
     let first = deliver(&lab, 0).await.remove(0);
@@ -80,40 +84,43 @@ async fn an_event_that_is_numbered_again_keeps_its_id() {
 }
 
 #[tokio::test]
-async fn crashes_and_maintenance_leave_no_gap() {
+async fn positions_jump_on_a_disk_snapshot() {
     let Some(lab) = Lab::alone(&["fsync = off"]).await else { return };
-    deliver(&lab, 1).await;
+    lab.use_real_positions().await;
+    deliver(&lab, 5).await;
+    lab.server.crash();
+    let snapshot = lab.server.snapshot();
+    lab.server.resume();
+    let lost = deliver(&lab, 20).await;
+
+    assert_follows(&deliver(&lab.reopen(snapshot.into()).await, 30).await, &lost);
+}
+
+/// The counter is above all that this relay has seen, but another relay may have gone further.
+#[tokio::test]
+async fn a_running_relay_jumps_after_a_restart_and_after_a_fall_of_the_counter() {
+    let Some(lab) = Lab::alone(&["fsync = off"]).await else { return };
+    lab.use_real_positions().await;
+    let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
+    let mut next_position = async || {
+        lab.publish(&["a"]).await;
+        let sending = batches.next().await;
+        let position = sending.argument[0].position;
+        sending.answer(());
+        lab.until("select unsent from quorate.relay_status", "0").await;
+        position
+    };
+    let first = next_position().await;
+    assert_eq!(next_position().await, first + 1);
+
     lab.server.crash();
     lab.server.resume();
-    lab.run("vacuum freeze quorate.lineage").await;
-    lab.run("vacuum full quorate.lineage").await;
-    assert_eq!(deliver(&lab, 1).await[0].position, 2);
-}
+    let after_restart = next_position().await;
+    assert!(after_restart > first + 2);
 
-/// A snapshot of the disk keeps the timeline and the ids of transactions.
-#[tokio::test]
-async fn a_running_relay_notices_that_the_numbering_has_fallen() {
-    let Some(lab) = Lab::new().await else { return };
-    lab.publish(&["a", "b"]).await;
-    let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
-    let sending = batches.expect("1=a 2=b").await;
     lab.run("delete from quorate.events; update quorate.numbering set last_position = 0").await;
-    lab.publish(&["c"]).await;
-    sending.answer(());
-    assert!(batches.next().await.argument[0].position > 2);
-}
-
-#[tokio::test]
-async fn a_relay_without_the_lease_records_the_server_and_notices_a_fall() {
-    let Some(lab) = Lab::new().await else { return };
-    // Another replica has the lease.
-    lab.run("insert into quorate.relays values ('broker', 9, 0, 'infinity')").await;
-    lab.run("update quorate.numbering set last_position = 9").await;
-    let (_relay, _batches) = relay(&lab.database, |_| {}).await;
-    lab.until("select count(server) from quorate.lineage", "1").await;
-
-    lab.run("update quorate.numbering set last_position = 5").await;
-    lab.until("select last_position > 9 from quorate.numbering", "t").await;
+    assert!(next_position().await > after_restart + 1);
+    assert!(has_metric(&lab.database, "position_jumps_total 2").await);
 }
 
 /// Runs the saga 1, whose flight is guarded at `airline`.
@@ -185,7 +192,7 @@ async fn connections_to_a_standby_are_reported_and_closed() {
     let standby = lab.standby().await;
     let proxy = Proxy::start(&standby).await;
     let database = open(&proxy.url, |config| config.cleanup_interval = None).await.unwrap();
-    let call = Call::new("key", "");
+    let call = Call::new("ada", "key", "");
     assert!(guard(&database, &call, done("")).await.is_err());
     assert!(holds_soon(async || database.problems().concat().contains("read-only server")).await);
 
@@ -204,6 +211,7 @@ async fn connections_to_a_standby_are_reported_and_closed() {
 #[tokio::test]
 async fn a_dump_from_before_the_migration_is_migrated_again() {
     let Some(lab) = Lab::new().await else { return };
+    lab.use_real_positions().await;
     let lost = deliver(&lab, 5).await;
 
     // `pg_restore --clean` replaces only the objects that are in the dump.
@@ -213,6 +221,6 @@ async fn a_dump_from_before_the_migration_is_migrated_again() {
         lab.run(&format!("alter table former.{table} set schema quorate")).await;
     }
 
-    lab.replica(|_| {}).await;
-    assert_follows(&deliver(&lab, 5).await, &lost);
+    let database = lab.as_owner(|_| {}).await;
+    assert_follows(&deliver(&lab.with(database), 5).await, &lost);
 }

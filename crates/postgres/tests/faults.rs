@@ -72,7 +72,7 @@ async fn a_call_that_is_repeated_after_a_lost_commit_has_one_effect() {
     let proxy = Proxy::start(&lab).await;
     let database = open(&proxy.url, |_| {}).await.unwrap();
     for (fault, answer) in LOSSES.into_iter().zip(["second", "first"]) {
-        let call = Call::new(answer, "");
+        let call = Call::new("ada", answer, "");
         proxy.arm("effects", COMMIT, fault);
         assert!(guard(&database, &call, done("first")).await.is_err());
         assert_eq!(guard(&database, &call, done("second")).await.unwrap(), done(answer));

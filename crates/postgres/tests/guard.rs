@@ -10,16 +10,16 @@ use crate::proxy::Proxy;
 async fn a_repeat_gets_the_stored_answer_and_another_request_an_error() {
     let Some(lab) = Lab::new().await else { return };
     let answer = Answer::Done(ODD.into());
-    let call = Call::new(ODD, ODD);
+    let call = Call::new("ada", ODD, ODD);
     assert_eq!(guard(&lab.database, &call, answer.clone()).await.unwrap(), answer);
     let other = lab.replica(|_| {}).await;
     assert_eq!(guard(&other, &call, done("second")).await.unwrap(), answer);
-    let result = guard(&other, &Call::new(ODD, "another"), done("")).await;
+    let result = guard(&other, &Call::new("ada", ODD, "another"), done("")).await;
     assert!(matches!(result, Err(Error::Mismatch)), "{result:?}");
     assert_eq!(lab.effects().await, "1");
 
     // Keys that differ after the NUL, or in their kind, are different keys.
-    for call in [Call::new([ODD, b"x"].concat(), ODD), Call::barrier(ODD, Try, ODD)] {
+    for call in [Call::new("ada", [ODD, b"x"].concat(), ODD), Call::barrier(ODD, Try, ODD)] {
         assert_eq!(guard(&other, &call, done("new")).await.unwrap(), done("new"));
     }
 }
@@ -93,11 +93,13 @@ async fn a_refused_cancel_runs_again() {
 #[tokio::test]
 async fn work_that_fails_leaves_nothing_even_if_the_caller_commits() {
     let Some(lab) = Lab::new().await else { return };
-    let call = Call::new("key", "");
+    let call = Call::new("ada", "key", "");
     for ignores_its_error in [false, true] {
         let mut tx = lab.begin().await;
         let guarded = lab.database.guard(&mut tx, &call, async |tx| {
-            _ = guard_in(&lab.database, tx, &Call::new("nested", ""), done("")).await.unwrap();
+            _ = guard_in(&lab.database, tx, &Call::new("ada", "nested", ""), done(""))
+                .await
+                .unwrap();
             let error = sqlx::query("select 1 / 0").execute(&mut **tx).await.unwrap_err();
             if ignores_its_error { Ok(done("")) } else { Err(BoxError::from(error)) }
         });
@@ -124,12 +126,17 @@ async fn a_guard_that_is_dropped_at_any_statement_never_commits_a_part() {
     for (statement, commits) in statements {
         lab.run("delete from effects").await;
         let mut tx = database.pool().begin().await.unwrap();
-        _ = guard_in(&database, &mut tx, &Call::new([statement; 2].concat(), ""), refused(""))
-            .await
-            .unwrap();
+        _ = guard_in(
+            &database,
+            &mut tx,
+            &Call::new("ada", [statement; 2].concat(), ""),
+            refused(""),
+        )
+        .await
+        .unwrap();
         sqlx::query("insert into effects values (0)").execute(&mut *tx).await.unwrap();
         // The key must not match the trap.
-        let call = Call::new(format!("{:?}", statement.as_bytes()), "");
+        let call = Call::new("ada", format!("{:?}", statement.as_bytes()), "");
         let hold = proxy.hold(statement, statement);
         tokio::select! {
             _ = guard_in(&database, &mut tx, &call, done("")) => panic!("{statement} is not held"),
@@ -152,7 +159,9 @@ async fn refusals_in_one_transaction_keep_no_locks() {
     let Some(lab) = Lab::new().await else { return };
     let mut tx = lab.begin().await;
     for key in 0..10 {
-        _ = guard_in(&lab.database, &mut tx, &Call::new([key], ""), refused("")).await.unwrap();
+        _ = guard_in(&lab.database, &mut tx, &Call::new("ada", [key], ""), refused(""))
+            .await
+            .unwrap();
     }
     let locks = "select from pg_locks where pid = pg_backend_pid() and locktype = 'transactionid'";
     assert_eq!(sqlx::query(locks).fetch_all(&mut *tx).await.unwrap().len(), 1);
@@ -161,7 +170,7 @@ async fn refusals_in_one_transaction_keep_no_locks() {
 #[tokio::test]
 async fn a_key_is_rolled_back_with_its_transaction() {
     let Some(lab) = Lab::new().await else { return };
-    let call = Call::new("key", "");
+    let call = Call::new("ada", "key", "");
     let mut tx = lab.begin().await;
     _ = guard_in(&lab.database, &mut tx, &call, done("first")).await.unwrap();
     tx.rollback().await.unwrap();
@@ -171,7 +180,7 @@ async fn a_key_is_rolled_back_with_its_transaction() {
 #[tokio::test]
 async fn a_serialization_failure_reaches_the_caller() {
     let Some(lab) = Lab::new().await else { return };
-    let call = Call::new("key", "");
+    let call = Call::new("ada", "key", "");
     let begin = "begin isolation level repeatable read; select 1";
     let mut tx = lab.database.pool().begin_with(begin).await.unwrap();
     _ = guard(&lab.database, &call, done("")).await.unwrap();
@@ -183,7 +192,7 @@ async fn a_serialization_failure_reaches_the_caller() {
 async fn keys_and_answers_have_limits() {
     let Some(lab) = Lab::new().await else { return };
     let guard = async |key_bytes, answer_bytes| {
-        let call = Call::new(vec![7; key_bytes], "");
+        let call = Call::new("ada", vec![7; key_bytes], "");
         guard(&lab.database, &call, Answer::Done(vec![0; answer_bytes].into())).await.map(drop)
     };
     assert!(matches!(guard(0, 0).await, Err(Error::Invalid(_))));
@@ -197,17 +206,29 @@ async fn keys_and_answers_have_limits() {
 }
 
 #[tokio::test]
+async fn callers_with_the_same_key_get_their_own_answers() {
+    let Some(lab) = Lab::new().await else { return };
+    for (scope, key) in [("ada", "7"), ("bob", "7"), ("ad", "a7")] {
+        let answer = guard(&lab.database, &Call::new(scope, key, "tea"), done(scope)).await;
+        assert_eq!(answer.unwrap(), done(scope));
+    }
+    let answer = guard(&lab.database, &Call::new("", "7", "tea"), done("")).await;
+    assert!(matches!(answer, Err(Error::Invalid(_))));
+    assert_eq!(lab.effects().await, "1 1 1");
+}
+
+#[tokio::test]
 async fn serializable_calls_with_different_keys_do_not_conflict() {
     let Some(lab) = Lab::new().await else { return };
     let mut open = Vec::new();
     for key in ["a", "b", "c"] {
         let mut tx =
             lab.database.pool().begin_with("begin isolation level serializable").await.unwrap();
-        _ = guard_in(&lab.database, &mut tx, &Call::new(key, ""), done("")).await.unwrap();
+        _ = guard_in(&lab.database, &mut tx, &Call::new("ada", key, ""), done("")).await.unwrap();
         open.push(tx);
     }
     for mut tx in open {
-        let call = Call::new(lab.effects().await + "second", "");
+        let call = Call::new("ada", lab.effects().await + "second", "");
         _ = guard_in(&lab.database, &mut tx, &call, done("")).await.unwrap();
         tx.commit().await.unwrap();
     }

@@ -1,6 +1,7 @@
 //! The layer for the header `Idempotency-Key`.
 
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
@@ -10,6 +11,8 @@ use axum::routing::{any, get};
 use axum::{Extension, Router};
 use quorate_postgres::http::{IdempotencyLayer, RequestTransaction};
 use quorate_postgres::{Database, Error};
+use quorate_resilience::Backoff;
+use quorate_resilience::http::{Layer as _, ReplayBody, RetryLayer};
 use tower_service::Service as _;
 
 use crate::lab::{Lab, ODD, holds_soon, open, soon};
@@ -60,8 +63,12 @@ impl App {
 }
 
 fn layer(database: &Database) -> IdempotencyLayer {
+    strict_layer(database).anonymous()
+}
+
+fn strict_layer(database: &Database) -> IdempotencyLayer {
     IdempotencyLayer::new(database, |request| {
-        request.headers.get("user").map(|user| user.as_bytes().to_vec()).unwrap_or_default()
+        request.headers.get("user").map(|user| user.as_bytes().to_vec())
     })
 }
 
@@ -102,22 +109,116 @@ async fn a_repeat_gets_the_whole_response_and_another_request_422() {
 async fn a_stored_response_answers_a_repeat_and_a_new_one_has_the_same_hashes() {
     let Some(lab) = Lab::new().await else { return };
     let caller = r"\x76731ec881d7fcdd3643489c402681b233f95ea78aa4c9696d84ecc472c0b872";
+    let no_caller = r"\xaf5570f5a1810b7af78caf4bc70a660f0df51e42baf91d4de5b2328de0e83dfc";
     let hash = r"\x39b083f2de08d35a0ced31aaf84e8e1e71aa7d457e7bc577051ebaf461e9ff99";
     lab.run(&format!(
-        "insert into quorate.responses values
-         ('old', '{caller}', '{hash}', 201, '{{link}}', '{{next}}', 'stored', 'infinity')"
+        "delete from quorate.services;
+         insert into quorate.responses
+         select key, caller, '{hash}', 201, '{{link,set-cookie}}', '{{next,id=7}}', 'stored',
+            now() + '1 h'
+         from (values ('old'::bytea, '{caller}'::bytea), ('without caller', '{no_caller}'))
+            former (key, caller)"
     ))
     .await;
-    let mut app = App::new(layer(&lab.database));
+    let mut app = App::new(layer(&lab.replica(|config| config.adopts = true).await));
     let request = |key: &str| post(key).uri("/a?b").header("user", "ada");
-    let repeat = app.send(request("old"), "tea", status(200)).await;
-    assert_eq!(repeat.status(), 201);
-    assert_eq!(repeat.headers()["link"], "next");
-    assert_eq!(to_bytes(repeat.into_body(), 100).await.unwrap(), "stored");
+    for key in ["old", "without caller"] {
+        let repeat = app.send(request(key), "tea", status(200)).await;
+        assert_eq!(repeat.status(), 201);
+        assert_eq!(repeat.headers()["link"], "next");
+        assert_eq!(repeat.headers().get("set-cookie"), None);
+        assert_eq!(to_bytes(repeat.into_body(), 100).await.unwrap(), "stored");
+    }
+    assert_eq!(app.send(request("old"), "coffee", status(200)).await.status(), 422);
+    assert_eq!(app.send(request("without caller"), "coffee", status(202)).await.status(), 202);
+    let of_bob = post("old").uri("/a?b").header("user", "bob");
+    assert_eq!(app.send(of_bob, "tea", status(202)).await.status(), 202);
 
     assert_eq!(app.send(request("new"), "tea", status(200)).await.status(), 200);
-    let columns = "select caller, fingerprint from quorate.responses where key = 'new'";
+    let key = r"\xc84d4512f6be5dec31321fe5a2a12f2b09f7366d8dae32bb81c36ee4b1027f6a";
+    let columns = &format!("select caller, fingerprint from quorate.responses where key = '{key}'");
     assert_eq!(lab.show(columns).await, format!("{caller}|{hash}"));
+}
+
+#[tokio::test]
+async fn a_key_without_a_caller_gets_401() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut app = App::new(strict_layer(&lab.database).with_optional_key());
+    assert_eq!(app.status(post("key"), 200).await, 401);
+    assert_eq!(app.status(post("key").header("user", ""), 200).await, 401);
+    assert_eq!(app.status(post("key").header("user", "ada"), 200).await, 200);
+    assert_eq!(app.status(Request::post("/orders"), 200).await, 200);
+    assert_eq!(lab.effects().await, "1 1");
+}
+
+#[tokio::test]
+async fn neither_cookies_nor_keys_are_stored() {
+    let Some(lab) = Lab::new().await else { return };
+    let mut app = App::new(layer(&lab.database));
+    let request = || post("secret").header("user", "secret");
+    let mut token = HeaderValue::from_static("secret");
+    token.set_sensitive(true);
+    let headers = [("set-cookie", HeaderValue::from_static("secret")), ("x-token", token)];
+
+    let first = app.send(request(), "secret", AppendHeaders(headers).into_response()).await;
+    let repeat = app.send(request(), "secret", status(500)).await;
+    for name in ["set-cookie", "x-token"] {
+        assert!(first.headers().contains_key(name) && !repeat.headers().contains_key(name));
+    }
+    let has_secret = "select r::text like '%' || encode('secret', 'hex') || '%'
+                      from quorate.responses r";
+    assert_eq!(lab.show(has_secret).await, "f");
+}
+
+/// The first attempt times out at the client, while its handler goes on as behind a proxy.
+#[tokio::test]
+async fn our_retries_outlast_a_first_attempt_that_still_runs() {
+    let Some(lab) = Lab::new().await else { return };
+    let App { router, mut calls } = App::new(layer(&lab.database));
+    let (gives_up, given_up) = tokio::sync::watch::channel(false);
+    let (answers, mut answered) = tokio::sync::mpsc::unbounded_channel();
+    let proxy = Impatient { router, given_up, answers };
+    let mut client = RetryLayer::new(Backoff::default().max_attempts(100)).layer(proxy);
+    let response = tokio::spawn(client.call(post("key").body(Body::empty()).unwrap()));
+
+    let running = calls.next().await;
+    gives_up.send_replace(true);
+    assert_eq!(soon(answered.recv()).await, Some(StatusCode::CONFLICT));
+    running.answer(status(201));
+    assert_eq!(soon(response).await.unwrap().unwrap().status(), 201);
+    assert_eq!(lab.effects().await, "1");
+}
+
+/// Fails the requests that are running when `given_up` is set, and reports the other answers.
+#[derive(Clone)]
+struct Impatient {
+    router: Router,
+    given_up: tokio::sync::watch::Receiver<bool>,
+    answers: tokio::sync::mpsc::UnboundedSender<StatusCode>,
+}
+
+impl tower_service::Service<Request<ReplayBody>> for Impatient {
+    type Response = Response;
+    type Error = &'static str;
+    type Future = futures::future::BoxFuture<'static, Result<Response, Self::Error>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<ReplayBody>) -> Self::Future {
+        let Self { mut router, mut given_up, answers } = self.clone();
+        given_up.mark_unchanged();
+        let handler = tokio::spawn(router.call(request));
+        Box::pin(async move {
+            let response = tokio::select! {
+                response = handler => response.unwrap().unwrap(),
+                _ = given_up.changed() => return Err("timeout"),
+            };
+            _ = answers.send(response.status());
+            Ok(response)
+        })
+    }
 }
 
 #[tokio::test]

@@ -5,15 +5,20 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_harness::guide;
 use quorate_harness::postgres::Server;
 use quorate_postgres::saga::{SagaId, Sagas};
-use quorate_postgres::{Answer, Call, Config, Database, Error, Operation};
+use quorate_postgres::{Answer, Call, Config, Database, Error, Operation, migrations};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection, PgPool, PgTransaction, Row as _};
 
 /// A database with the schema of the crate, and with the table `effects`.
+///
+/// Replicas have only the rights that the operating guide prints. A superuser migrates the schema,
+/// and runs the statements of the test.
 pub(crate) struct Lab {
     pub(crate) database: Database,
+    admin: PgPool,
     pub(crate) name: String,
     pub(crate) server: Arc<Server>,
 }
@@ -42,16 +47,31 @@ impl Lab {
         let mut admin = PgConnection::connect(&server.url("postgres")).await.unwrap();
         let create = format!("create database {name} template template0 {options}");
         sqlx::raw_sql(AssertSqlSafe(create)).execute(&mut admin).await.unwrap();
-        let database = open(&server.url(&name), |_| {}).await.unwrap();
-        let lab = Self { database, name, server };
-        lab.run("create table effects (change integer not null)").await;
-        lab
+
+        let mut owner = PgConnection::connect(&server.url(&name)).await.unwrap();
+        let setup = [
+            migrations("quorate").unwrap().concat(),
+            APPLICATION.to_owned(),
+            guide::block_with("grant usage on schema").replace("quorate_shop", "quorate"),
+            format!("update quorate.numbering set last_position = {POSITION_ZERO}"),
+        ];
+        sqlx::raw_sql(AssertSqlSafe(setup.concat())).execute(&mut owner).await.unwrap();
+        Self::open(server, name).await
+    }
+
+    async fn open(server: Arc<Server>, name: String) -> Self {
+        let admin = pool(&server.url(&name), 10);
+        let database = open(&as_replica(&server.url(&name)), |_| {}).await.unwrap();
+        Self { database, admin, name, server }
     }
 
     /// Opens the same database at `server`, with a pool on the present runtime.
     pub(crate) async fn reopen(&self, server: Arc<Server>) -> Self {
-        let database = open(&server.url(&self.name), |_| {}).await.unwrap();
-        Self { database, name: self.name.clone(), server }
+        Self::open(server, self.name.clone()).await
+    }
+
+    pub(crate) fn with(self, database: Database) -> Self {
+        Self { database, ..self }
     }
 
     pub(crate) async fn standby(&self) -> Self {
@@ -99,6 +119,10 @@ impl Lab {
     }
 
     pub(crate) fn url(&self) -> String {
+        as_replica(&self.admin_url())
+    }
+
+    pub(crate) fn admin_url(&self) -> String {
         self.server.url(&self.name)
     }
 
@@ -113,6 +137,16 @@ impl Lab {
         open(&self.url(), adjust).await.unwrap()
     }
 
+    /// Opens the database as a replica that may migrate.
+    pub(crate) async fn as_owner(&self, adjust: impl FnOnce(&mut Config)) -> Database {
+        open(&self.admin_url(), adjust).await.unwrap()
+    }
+
+    /// Lets relays raise the positions to the clock, as they do outside of tests.
+    pub(crate) async fn use_real_positions(&self) {
+        self.run("update quorate.numbering set last_position = 0").await;
+    }
+
     /// Lets a test make sagas older, which would else count as restored.
     pub(crate) async fn age_schema(&self) {
         self.run("update quorate.lineage set began_at = null, written_by = default").await;
@@ -123,15 +157,13 @@ impl Lab {
     }
 
     pub(crate) async fn run(&self, sql: &str) {
-        sqlx::raw_sql(AssertSqlSafe(sql)).execute(self.database.pool()).await.expect(sql);
+        sqlx::raw_sql(AssertSqlSafe(sql)).execute(&self.admin).await.expect(sql);
     }
 
     /// Returns the result of a query as text: columns between `|`, and rows between spaces.
     pub(crate) async fn show(&self, sql: &str) -> String {
         let mut lines = Vec::new();
-        for row in
-            sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(self.database.pool()).await.expect(sql)
-        {
+        for row in sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(&self.admin).await.expect(sql) {
             let column = |index| row.get_unchecked::<Option<&str>, _>(index).unwrap_or_default();
             lines.push(Vec::from_iter((0..row.len()).map(column)).join("|"));
         }
@@ -175,10 +207,20 @@ impl Lab {
 
 /// Opens a database whose leases do not expire during a test, unless `adjust` says so.
 pub(crate) async fn open(url: &str, adjust: impl FnOnce(&mut Config)) -> Result<Database, Error> {
-    let mut config = Config::default();
+    let mut config = config();
     config.lease = Duration::from_secs(600);
     adjust(&mut config);
     Database::open(pool(url, 10), config).await
+}
+
+pub(crate) fn config() -> Config {
+    let mut config = Config::new("shop");
+    config.schema = "quorate".into();
+    config
+}
+
+fn as_replica(url: &str) -> String {
+    url.replace("postgres@", "shop@")
 }
 
 pub(crate) fn pool(url: &str, size: u32) -> PgPool {
@@ -253,5 +295,16 @@ pub(crate) async fn pause(milliseconds: u64) {
 
 /// Bytes that break text columns, quoting and the name of the schema in statements.
 pub(crate) const ODD: &[u8] = b"it's \"odd\"; -- {schema} \\x00 $1 \0 \xff\xfe";
+
+/// Positions begin here, far ahead of the clock. So they never jump, and tests count them from 1.
+pub(crate) const POSITION_ZERO: u64 = 8_000_000_000_000_000;
+
+/// The role of the replicas, and its own tables. Concurrent tests may create the role too.
+const APPLICATION: &str = "
+    do $$ begin create role shop login;
+    exception when duplicate_object or unique_violation then null; end $$;
+    alter default privileges in schema public grant all on tables to shop;
+    alter default privileges in schema public grant all on sequences to shop;
+    create table effects (change integer not null);";
 
 const PATIENCE: Duration = Duration::from_secs(180);

@@ -14,7 +14,7 @@ async fn concurrent_requests_get_exactly_the_burst_through_a_pooler_at_any_isola
     let Some(lab) = Lab::new().await else { return };
     let setting = "default_transaction_isolation = serializable";
     lab.run(&format!("alter database {} set {setting}", lab.name)).await;
-    let Some(pooler) = Pooler::start(&lab.server) else { return };
+    let Some(pooler) = Pooler::start(&lab.server, "shop") else { return };
     let database = open(&lab.url_through(pooler.port()), |_| {}).await.unwrap();
 
     let limits = database.limits().unwrap();

@@ -34,7 +34,7 @@ async fn metrics_and_events_show_the_work_but_no_payload() {
     batches.accept("1=secret").await;
     let _sending = batches.next().await;
     for request in ["secret", "secret", "another"] {
-        _ = guard(database, &Call::new("secret", request), done("secret")).await;
+        _ = guard(database, &Call::new("ada", "secret", request), done("secret")).await;
     }
 
     let metrics = database.metrics().await;
@@ -84,6 +84,6 @@ const METRICS: &[&str] = &[
 const EVENTS: &[&str] = &[
     "attempt failed saga=7 step=\"flight\" reason=\"down\"",
     "saga parked saga=7 step=\"flight\"",
-    "problem found problem=\"relay broker: event 1: no broker\"",
-    "problem ended problem=\"relay broker: event 1: no broker\"",
+    "problem found problem=\"relay broker: event 8000000000000001: no broker\"",
+    "problem ended problem=\"relay broker: event 8000000000000001: no broker\"",
 ];

@@ -5,10 +5,11 @@ use std::time::Duration;
 use quorate_postgres::Error;
 use quorate_postgres::outbox::{Config, Relay};
 
-use crate::lab::{Lab, ODD, has_metric, holds_soon, pause, short_lease, soon};
+use crate::lab::{Lab, ODD, POSITION_ZERO, has_metric, holds_soon, pause, short_lease, soon};
 use crate::script::{Batches, relay};
 
-const STATUS: &str = "select sent, unsent, last_error from quorate.relay_status order by name";
+const STATUS: &str =
+    "select sent % 1000, unsent, last_error from quorate.relay_status order by name";
 
 #[tokio::test]
 async fn only_committed_events_arrive_and_as_they_are() {
@@ -29,7 +30,7 @@ async fn only_committed_events_arrive_and_as_they_are() {
     publish("it's \u{1f375}", ODD, ODD).await.unwrap();
     tx.commit().await.unwrap();
     let [event] = &batches.next().await.argument[..] else { panic!("not one event") };
-    assert_eq!((event.position, event.topic.as_str()), (1, "it's \u{1f375}"));
+    assert_eq!((event.position, event.topic.as_str()), (POSITION_ZERO + 1, "it's \u{1f375}"));
     assert_eq!([&event.key, &event.payload], [ODD, ODD]);
 }
 
@@ -58,12 +59,53 @@ async fn events_have_the_order_of_the_changes_and_not_of_the_transactions() {
 }
 
 #[tokio::test]
+async fn events_have_the_order_of_the_changes_even_if_they_are_published_first() {
+    let Some(lab) = Lab::new().await else { return };
+    lab.run("insert into effects values (0)").await;
+    let mut transactions = Vec::new();
+    for change in [1, 2] {
+        let mut tx = lab.begin().await;
+        for part in ["a", "b"] {
+            lab.database.publish(&mut tx, "topic", "key", format!("{change}{part}")).await.unwrap();
+        }
+        transactions.push((change, tx));
+    }
+
+    for (change, mut tx) in transactions.into_iter().rev() {
+        sqlx::query("update effects set change = $1").bind(change).execute(&mut *tx).await.unwrap();
+        tx.commit().await.unwrap();
+    }
+    assert_eq!(lab.effects().await, "1");
+    let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
+    batches.accept("1=2a 2=2b 3=1a 4=1b").await;
+}
+
+#[tokio::test]
+async fn publishing_neither_conflicts_nor_needs_a_right_at_the_commit() {
+    let Some(lab) = Lab::new().await else { return };
+    lab.run("create role visitor; grant visitor to shop; analyze quorate.outbox").await;
+    let mut open = Vec::new();
+    for payload in ["a", "b", "c"] {
+        let begin = lab.database.pool().begin_with("begin isolation level serializable");
+        let mut tx = begin.await.unwrap();
+        lab.database.publish(&mut tx, "topic", "key", payload).await.unwrap();
+        sqlx::query("set local role visitor").execute(&mut *tx).await.unwrap();
+        open.push(tx);
+    }
+    for tx in open {
+        tx.commit().await.unwrap();
+    }
+    let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
+    batches.accept("1=a 2=b 3=c").await;
+}
+
+#[tokio::test]
 async fn positions_are_committed_before_they_are_sent() {
     let Some(lab) = Lab::new().await else { return };
     lab.publish(&["a"]).await;
     let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
     let _sending = batches.expect("1=a").await;
-    assert_eq!(lab.show("select position from quorate.events").await, "1");
+    assert_eq!(lab.show("select position % 1000 from quorate.events").await, "1");
     assert_eq!(lab.show(STATUS).await, "0|1|");
 }
 
@@ -128,7 +170,7 @@ async fn a_smaller_batch_is_sent_after_a_panic_a_timeout_and_an_error() {
     batches.expect("1=a").await.fail("no\0broker");
     let sending = batches.expect("1=a").await;
     assert_eq!(lab.show(STATUS).await, "0|2|no\\u{0}broker");
-    assert_eq!(lab.database.problems(), ["relay broker: event 1: no\0broker"]);
+    assert_eq!(lab.database.problems(), ["relay broker: event 8000000000000001: no\0broker"]);
     sending.answer(());
     batches.accept("2=b").await;
     lab.until(STATUS, "2|0|").await;
@@ -170,7 +212,7 @@ async fn an_operator_skips_and_repeats_events() {
     lab.publish(&["poison", "b"]).await;
     let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
     let sending = batches.expect("1=poison 2=b").await;
-    lab.run("update quorate.relay_status set sent = 1").await;
+    lab.run("update quorate.relay_status set sent = 8e15 + 1").await;
     sending.fail("too large");
     let sending = batches.expect("2=b").await;
     lab.run("update quorate.relay_status set sent = 0").await;
@@ -178,7 +220,7 @@ async fn an_operator_skips_and_repeats_events() {
     batches.accept("1=poison 2=b").await;
     // A typing error skips no later event.
     pause(50).await;
-    lab.run("update quorate.relay_status set sent = 2000").await;
+    lab.run("update quorate.relay_status set sent = 8e15 + 2000").await;
     lab.publish(&["c"]).await;
     batches.accept("3=c").await;
 }

@@ -93,7 +93,7 @@ async fn money_and_events_survive_all_faults() {
 #[ignore = "campaign"]
 async fn money_and_events_survive_all_faults_through_a_pooler() {
     let Some(lab) = Lab::alone(&[]).await else { return };
-    let Some(pooler) = Pooler::start(&lab.server) else { return };
+    let Some(pooler) = Pooler::start(&lab.server, "shop") else { return };
     campaign(&lab, &lab.url_through(pooler.port())).await;
 }
 
@@ -153,6 +153,7 @@ fn consume(events: &str) -> String {
     for line in events.lines() {
         let numbers = Vec::from_iter(line.split_whitespace().map(|it| it.parse().unwrap()));
         let [position, account, version]: [usize; 3] = numbers.try_into().unwrap();
+        let position = position - usize::try_from(crate::lab::POSITION_ZERO).unwrap();
         if let Some(first) = seen.get(position - 1) {
             assert_eq!(line, *first, "a position is used twice");
             continue;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_postgres::saga::{Definition, Outcome, SagaId, Sagas, State, Task};
-use quorate_postgres::{Answer, Config, Database, Error};
+use quorate_postgres::{Answer, Database, Error};
 
 use crate::lab::{Lab, ODD, done, pool, refused, soon};
 use crate::script::{long_pauses, sagas, trip};
@@ -144,7 +144,7 @@ async fn a_saga_waits_for_a_replica_with_its_definition() {
 async fn sagas_continue_while_the_pool_is_exhausted() {
     let Some(lab) = Lab::new().await else { return };
     let url = lab.url() + "&application_name=a";
-    let database = Database::open(pool(&url, 1), Config::default()).await.unwrap();
+    let database = Database::open(pool(&url, 1), crate::lab::config()).await.unwrap();
     let sagas = Sagas::start(&database, trip(), |_| async { Ok(done("ok")) }).await.unwrap();
     let _only = database.pool().acquire().await.unwrap();
     lab.run("select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'a'")

@@ -15,14 +15,14 @@ async fn exercise(database: &Database) {
     let sagas = Sagas::start(database, trip(), |_| async { Ok(done("ok")) }).await.unwrap();
     let (_relay, mut batches) = relay(database, |_| {}).await;
     let mut tx = database.pool().begin().await.unwrap();
-    let call = Call::new("key", "");
+    let call = Call::new("ada", "key", "");
     let guarded = database.guard(&mut tx, &call, async |tx| {
         sagas.submit(tx, SagaId(1), "trip", "").await?;
         database.publish(tx, "topic", "key", "a").await.map(|()| done(""))
     });
     _ = guarded.await.unwrap();
     tx.commit().await.unwrap();
-    batches.accept("1=a").await;
+    batches.accept_any("a").await;
     assert_eq!(soon(sagas.outcome(SagaId(1))).await.unwrap(), Outcome::Done("ok".into()));
     assert_eq!(sagas.open(None, None, 1).await.unwrap(), []);
     assert_eq!(database.clean().await.unwrap(), 0);
@@ -31,8 +31,8 @@ async fn exercise(database: &Database) {
 #[tokio::test]
 async fn ten_replicas_migrate_at_once_into_a_schema_of_any_name() {
     let Some(lab) = Lab::new().await else { return };
-    let url = lab.url();
-    for schema in ["Odd \"name\"; --\n'{schema}' $1 \\ \u{1f375}", "public"] {
+    let url = lab.admin_url();
+    for schema in ["Odd \"name\"; --\n'{schema}' $$ $1 \\ \u{1f375}", "public"] {
         let replicas = (0..10).map(|_| open(&url, |config| config.schema = schema.into()));
         exercise(&try_join_all(replicas).await.unwrap()[0]).await;
     }
@@ -45,19 +45,19 @@ async fn a_missing_or_newer_schema_is_an_error() {
         config.schema = "manual".into();
         config.migrates = false;
     };
-    let error = open(&lab.url(), manual).await.unwrap_err();
+    let error = open(&lab.admin_url(), manual).await.unwrap_err();
     assert!(error.to_string().starts_with("the schema \"manual\" is missing"), "{error}");
     for migration in migrations("manual").unwrap() {
         lab.run(&migration).await;
     }
-    exercise(&lab.replica(manual).await).await;
+    exercise(&lab.as_owner(manual).await).await;
 
-    lab.run("insert into quorate.quorate_version values (2)").await;
-    let error = open(&lab.url(), |_| {}).await.unwrap_err();
-    assert!(matches!(error, Error::NewerSchema { found: 2, known: 1 }), "{error}");
+    lab.run("insert into quorate.quorate_version values (3)").await;
+    let error = open(&lab.admin_url(), |_| {}).await.unwrap_err();
+    assert!(matches!(error, Error::NewerSchema { found: 3, known: 2 }), "{error}");
 
     lab.run("create table events ()").await;
-    let error = open(&lab.url(), |config| config.schema = "public".into()).await.unwrap_err();
+    let error = open(&lab.admin_url(), |config| config.schema = "public".into()).await.unwrap_err();
     assert!(error.to_string().contains("tables of another application"), "{error}");
 }
 
@@ -68,7 +68,7 @@ async fn a_schema_that_disappears_is_reported_to_callers() {
     lab.submit(&sagas, [1]).await;
     lab.run("alter schema quorate rename to gone").await;
     assert!(matches!(soon(sagas.outcome(SagaId(1))).await, Err(Error::NoSchema { .. })));
-    let call = Call::new("key", "");
+    let call = Call::new("ada", "key", "");
     assert!(matches!(guard(&lab.database, &call, done("")).await, Err(Error::NoSchema { .. })));
 
     // A missing table of the user is no missing schema.
@@ -80,7 +80,7 @@ async fn a_schema_that_disappears_is_reported_to_callers() {
 async fn the_grant_in_an_error_is_enough() {
     let Some(lab) = Lab::new().await else { return };
     lab.run("create role \"App\" login; create schema empty").await;
-    let url = lab.url().replace("postgres@", "App@");
+    let url = lab.admin_url().replace("postgres@", "App@");
     let grant_for =
         async |schema: &str| match open(&url, |config| config.schema = schema.into()).await {
             Err(Error::NoRight { grant, .. }) => grant,
@@ -97,7 +97,10 @@ async fn the_grant_in_an_error_is_enough() {
 #[tokio::test]
 async fn wrong_settings_are_refused_and_extreme_ones_work() {
     let Some(lab) = Lab::new().await else { return };
-    let wrong: [fn(&mut Config); 7] = [
+    let wrong: [fn(&mut Config); 10] = [
+        |config| config.service.clear(),
+        |config| config.service = "a".repeat(56),
+        |config| config.service = "a\0".into(),
         |config| config.schema.clear(),
         |config| config.schema = "a".repeat(64),
         |config| config.schema = "a\0".into(),
@@ -107,7 +110,7 @@ async fn wrong_settings_are_refused_and_extreme_ones_work() {
         |config| config.cleanup_interval = Some(Duration::ZERO),
     ];
     for adjust in wrong {
-        assert!(matches!(open(&lab.url(), adjust).await, Err(Error::Invalid(_))));
+        assert!(matches!(open(&lab.admin_url(), adjust).await, Err(Error::Invalid(_))));
     }
     let empty = saga::Config::new([Definition::new("empty")]);
     let started = Sagas::start(&lab.database, empty, |_| async { Ok(done("")) }).await;
@@ -120,7 +123,7 @@ async fn wrong_settings_are_refused_and_extreme_ones_work() {
         config.cleanup_interval = Some(Duration::MAX);
     });
     exercise(&database.await).await;
-    let database = lab.replica(|config| config.schema = "extreme".into()).await;
+    let database = lab.as_owner(|config| config.schema = "extreme".into()).await;
     let (sagas, mut steps) = sagas(&database, |config| {
         config.max_running = usize::MAX;
         config.min_pause = Duration::MAX;
@@ -129,6 +132,7 @@ async fn wrong_settings_are_refused_and_extreme_ones_work() {
         config.poll_interval = Duration::MAX;
     })
     .await;
+    let lab = lab.with(database);
     lab.submit(&sagas, [1]).await;
     steps.next().await.fail("down");
     lab.until("select state from extreme.open_sagas", "retrying").await;
@@ -137,7 +141,7 @@ async fn wrong_settings_are_refused_and_extreme_ones_work() {
 #[tokio::test]
 async fn a_pooler_works_without_prepared_statements_or_says_so() {
     let Some(lab) = Lab::new().await else { return };
-    let Some(pooler) = Pooler::start(&lab.server) else { return };
+    let Some(pooler) = Pooler::start(&lab.server, "postgres") else { return };
     let url = lab.url_through(pooler.port());
     exercise(&open(&url, |config| config.schema = "pooled".into()).await.unwrap()).await;
 
@@ -154,7 +158,7 @@ async fn a_schema_that_cannot_be_migrated_is_refused_with_the_missing_migration(
     let Some(lab) = Lab::new().await else { return };
     lab.run("create role guest login; revoke execute on function pg_control_system from public")
         .await;
-    let url = lab.url().replace("postgres@", "guest@");
+    let url = lab.admin_url().replace("postgres@", "guest@");
 
     for applied in 1..5 {
         let schema = format!("old_{applied}");
@@ -179,7 +183,7 @@ async fn a_schema_that_cannot_be_migrated_is_refused_with_the_missing_migration(
         }
 
         // The owner migrates, and the new tables need the grant again.
-        lab.replica(|config| config.schema.clone_from(&schema)).await;
+        lab.as_owner(|config| config.schema.clone_from(&schema)).await;
         let Err(Error::NoRight { grant, .. }) = as_guest(false).await else { panic!("{schema}") };
         lab.run(&grant).await;
         exercise(&as_guest(false).await.unwrap()).await;
@@ -201,11 +205,12 @@ async fn a_relay_sends_after_all_tables_were_truncated() {
     lab.run(truncate).await;
     lab.publish(&["a"]).await;
     let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
-    let sending = batches.expect("1=a").await;
+    let sending = batches.next().await;
+    let first = sending.argument[0].position;
 
     lab.run(truncate).await;
     lab.publish(&["b"]).await;
     sending.answer(());
     let event = batches.next().await.argument.remove(0);
-    assert!(event.position > 1 && event.payload == "b", "{event:?}");
+    assert!(event.position > first && event.payload == "b", "{event:?}");
 }

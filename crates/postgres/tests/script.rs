@@ -9,7 +9,7 @@ use quorate_postgres::saga::{self, Definition, Sagas, Task};
 use quorate_postgres::{Answer, BoxError, Database};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::lab::{done, pause, soon};
+use crate::lab::{POSITION_ZERO, done, pause, soon};
 
 /// The calls of a function with the argument `A` and the result `R`.
 pub(crate) struct Calls<A, R>(mpsc::UnboundedReceiver<Pending<A, R>>);
@@ -64,13 +64,22 @@ impl Batches {
     /// Expects positions and payloads such as `1=a 2=b`.
     pub(crate) async fn expect(&mut self, batch: &str) -> Pending<Vec<Event>, ()> {
         let call = self.next().await;
-        let show = |event: &Event| format!("{}={}", event.position, event.payload.escape_ascii());
+        let show = |event: &Event| {
+            format!("{}={}", event.position - POSITION_ZERO, event.payload.escape_ascii())
+        };
         assert_eq!(Vec::from_iter(call.argument.iter().map(show)).join(" "), batch);
         call
     }
 
     pub(crate) async fn accept(&mut self, batch: &str) {
         self.expect(batch).await.answer(());
+    }
+
+    /// Accepts one event with `payload`, at any position.
+    pub(crate) async fn accept_any(&mut self, payload: &str) {
+        let call = self.next().await;
+        assert_eq!(Vec::from_iter(call.argument.iter().map(|event| &event.payload)), [payload]);
+        call.answer(());
     }
 }
 

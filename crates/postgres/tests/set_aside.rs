@@ -3,7 +3,7 @@
 use crate::lab::{Lab, has_metric};
 use crate::script::relay;
 
-const SET_ASIDE: &str = "select relay, position, reason from quorate.set_aside_events";
+const SET_ASIDE: &str = "select relay, position % 1000, reason from quorate.set_aside_events";
 
 #[tokio::test]
 async fn a_repeat_begins_at_the_first_event_without_a_verdict() {
@@ -34,12 +34,12 @@ async fn a_failing_event_is_named_and_an_operator_sets_it_aside() {
 
     let sending = batches.expect("2=poison").await;
     let status =
-        "select failed_position, failures, set_aside, last_error from quorate.relay_status";
+        "select failed_position % 1000, failures, set_aside, last_error from quorate.relay_status";
     assert_eq!(lab.show(status).await, "2|2||no topic");
     assert_eq!(sending.argument[0].failures(), 2);
-    assert_eq!(lab.database.problems(), ["relay broker: event 2: no topic"]);
+    assert_eq!(lab.database.problems(), ["relay broker: event 8000000000000002: no topic"]);
 
-    lab.run("update quorate.relay_status set set_aside = 2").await;
+    lab.run("update quorate.relay_status set set_aside = 8e15 + 2").await;
     sending.fail("no topic");
     let sending = batches.expect("3=c").await;
     assert_eq!(sending.argument[0].failures(), 0);
@@ -61,7 +61,7 @@ async fn a_set_aside_event_outlives_the_cleanup_and_returns_only_to_its_relay() 
     sending.set_aside(0, "no\0topic");
     batches.accept("2=b").await;
 
-    let status = "select sent, unsent from quorate.relay_status";
+    let status = "select sent % 1000, unsent from quorate.relay_status";
     lab.until(status, "2|0 2|0").await;
     assert_eq!(database.clean().await.unwrap(), 2);
     assert_eq!(lab.show(SET_ASIDE).await, "broker|1|no\\u{0}topic");

@@ -5,9 +5,9 @@ use serde_json::{from_value, json};
 
 #[test]
 fn missing_keys_keep_their_defaults() -> serde_json::Result<()> {
-    let mut expected = Config::default();
+    let mut expected = Config::new("shop");
     expected.cleanup_interval = None;
-    let config: Config = from_value(json!({"cleanup_interval": "none"}))?;
+    let config: Config = from_value(json!({"service": "shop", "cleanup_interval": "none"}))?;
     assert_eq!(config, expected);
     assert_eq!(from_value::<Config>(json!(config))?, expected);
 
@@ -18,8 +18,10 @@ fn missing_keys_keep_their_defaults() -> serde_json::Result<()> {
 
 #[test]
 fn invalid_settings_are_refused() {
-    assert!(from_value::<Config>(json!({"schema": ""})).is_err());
-    assert!(from_value::<Config>(json!({"lease": "1ms"})).is_err());
+    assert!(from_value::<Config>(json!({})).is_err());
+    assert!(from_value::<Config>(json!({"service": " "})).is_err());
+    assert!(from_value::<Config>(json!({"service": "shop", "schema": ""})).is_err());
+    assert!(from_value::<Config>(json!({"service": "shop", "lease": "1ms"})).is_err());
     assert!(from_value::<outbox::Config>(json!({"name": "a", "max_batch": 0})).is_err());
     assert!(from_value::<saga::Config>(json!({"min_pause": "0s"})).is_err());
 }

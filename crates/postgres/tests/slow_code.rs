@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_harness::postgres::Pooler;
 use quorate_postgres::outbox::{self, Event, Relay};
-use quorate_postgres::{Config, Database, Error};
+use quorate_postgres::{Database, Error};
 use sqlx::postgres::PgPoolOptions;
 
 use crate::lab::{Lab, done, has_metric, holds_soon, pause, pool, short_lease};
@@ -39,7 +39,7 @@ async fn a_backlog_that_exceeds_the_timeout_arrives() {
             async move {
                 for event in events {
                     pause(5).await;
-                    destination.lock().push(event.position);
+                    destination.lock().push(event.position - crate::lab::POSITION_ZERO);
                     if confirms {
                         event.confirm();
                     }
@@ -51,7 +51,7 @@ async fn a_backlog_that_exceeds_the_timeout_arrives() {
         let mut config = outbox::Config::new("broker");
         config.send_timeout = Duration::from_millis(300);
         let _relay = Relay::start(&lab.database, config, send).await.unwrap();
-        lab.until("select sent from quorate.relay_status", "100").await;
+        lab.until("select sent % 1000 from quorate.relay_status", "100").await;
 
         let mut received = received.lock().clone();
         if !confirms {
@@ -103,7 +103,7 @@ async fn leases_are_renewed_while_all_threads_block() {
     flight.answer(done(""));
     sending.answer(());
     steps.succeed("1 step card attempt=1").await;
-    lab.until("select sent from quorate.relay_status", "1").await;
+    lab.until("select sent % 1000 from quorate.relay_status", "1").await;
     assert!(has_metric(&database, "lost_leases_total 0").await);
 }
 
@@ -125,7 +125,7 @@ async fn a_replica_that_stays_blocked_says_so_and_leaves_its_work_to_others() {
         let (_relay, mut batches) = relay(&lab.database, |_| {}).await;
         steps.succeed("1 step flight attempt=2").await;
         batches.accept("1=a").await;
-        lab.until("select sent from quorate.relay_status", "1").await;
+        lab.until("select sent % 1000 from quorate.relay_status", "1").await;
     });
     assert!(holds_soon(async || database.problems().is_empty()).await);
 }
@@ -135,7 +135,7 @@ async fn a_replica_whose_steps_get_no_connection_says_so_and_claims_nothing() {
     let Some(lab) = Lab::new().await else { return };
     let settings = PgPoolOptions::new().max_connections(1).acquire_timeout(Duration::from_secs(3));
     let pool = settings.connect_lazy(&lab.url()).unwrap();
-    let database = Database::open(pool.clone(), Config::default()).await.unwrap();
+    let database = Database::open(pool.clone(), crate::lab::config()).await.unwrap();
     let (sagas, mut steps) = sagas(&database, |config| config.step_attempts = 1).await;
     let silent = pool.acquire().await.unwrap();
     assert!(holds_soon(async || database.problems().concat().starts_with("pool: no conn")).await);
@@ -155,9 +155,9 @@ async fn a_replica_whose_steps_get_no_connection_says_so_and_claims_nothing() {
 #[tokio::test]
 async fn an_address_for_the_background_keeps_leases_while_the_pooler_is_full() {
     let Some(lab) = Lab::new().await else { return };
-    let Some(pooler) = Pooler::start(&lab.server) else { return };
+    let Some(pooler) = Pooler::start(&lab.server, "shop") else { return };
     let pool = pool(&lab.url_through(pooler.port()), 30);
-    let mut config = Config::default();
+    let mut config = crate::lab::config();
     short_lease(&mut config);
     let open_with = |url: String| {
         Database::open_with_background(pool.clone(), url.parse().unwrap(), config.clone())
@@ -188,7 +188,7 @@ async fn background_connections_run_the_hook_of_the_pool_and_end_with_their_runt
             Box::pin(async { naming.await.map(drop) })
         });
         let pool = settings.max_connections(1).connect_lazy(&lab.url()).unwrap();
-        let database = Database::open(pool.clone(), Config::default()).await.unwrap();
+        let database = Database::open(pool.clone(), crate::lab::config()).await.unwrap();
         pool.acquire().await.unwrap().close().await.unwrap();
         lab.until(named, "0").await;
 

@@ -137,7 +137,7 @@ async fn a_restore_into_a_schema_that_a_replica_has_created_parks_its_sagas() {
     // The rows of the other tables would be refused as duplicates.
     let dump = stage.lab.server.dump(&stage.lab.name, &["--data-only", "--table=quorate.saga*"]);
     stage.lab.run("drop schema quorate cascade").await;
-    let restored = Stage { database: stage.lab.replica(|_| {}).await, ..stage };
+    let restored = Stage { database: stage.lab.as_owner(|_| {}).await, ..stage };
     restored.lab.server.restore(&restored.lab.name, &dump);
 
     let sagas = restored.start(functions(&Services::default(), trip)).await;

@@ -226,8 +226,27 @@ async fn a_server_without_prepared_transactions_names_its_setting() {
     let database = Postgres::new("east", pool(&lab.url(), 1));
     let data = tempdir().unwrap();
     let coordinator = Coordinator::start(Config::new(data.path()).resource(&database)).await;
+    let error = database.prepared().await.unwrap_err();
+    assert_eq!(error.downcast_ref(), Some(&ResourceError::Disabled));
     let branch = Branch::new(&database, add(&database, 1).await);
     assert_eq!(mistake(coordinator.unwrap().commit([branch]).await), ResourceError::Disabled);
+}
+
+#[tokio::test]
+async fn work_that_has_switched_its_role_is_refused_before_the_prepare() {
+    let Some(bank) = Bank::new().await else { return };
+    bank.labs[1].run("create role tenant; grant tenant to shop").await;
+    let coordinator = bank.start().await;
+    let transfer = async |statements: &'static str| {
+        let debit = Branch::new(&bank.east, add(&bank.east, -1).await);
+        let mut credit = add(&bank.west, 1).await;
+        sqlx::raw_sql(statements).execute(&mut *credit).await.unwrap();
+        soon(coordinator.commit([debit, Branch::new(&bank.west, credit)])).await
+    };
+
+    transfer("set local role tenant; reset role").await.unwrap();
+    assert_eq!(mistake(transfer("set local role tenant").await), ResourceError::OtherRole);
+    bank.ends_with(&coordinator, 1).await;
 }
 
 #[tokio::test]
@@ -283,7 +302,7 @@ async fn half_a_commit_survives_accidents_of_the_log_and_the_address() {
 
     // Another server does not have the branch, which is no proof of its commit.
     bank.commit_half().await;
-    let other = Lab::new().await.unwrap();
+    let other = Lab::alone(SETTINGS).await.unwrap();
     let wrong = Postgres::new("west", pool(&other.url(), 1));
     let coordinator = start(bank.data.path(), [east, &wrong]).await;
     until_problem(&coordinator, |it| it.to_string().contains("correct the address")).await;

@@ -49,7 +49,12 @@ fn log(has_conditions: bool) -> Picture {
     let mut scene = Scene::new(has_conditions);
     let keys = Keys::new("orders").unwrap();
     let [former, successor] = [1, 2].map(|id| {
-        let takeover = Takeover::new(keys.clone(), id, Instant::default() + TTL);
+        let takeover = Takeover::new(
+            keys.clone(),
+            quorate_object_store::Generation(1),
+            id,
+            Instant::default() + TTL,
+        );
         let head = scene.finish(start(takeover), None).unwrap();
         start(Writer::new(Instant::default(), keys.clone(), Config::default(), head))
     });

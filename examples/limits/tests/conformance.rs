@@ -8,8 +8,9 @@ use std::time::Duration;
 use quorate_harness::{postgres, valkey};
 use quorate_postgres::sqlx;
 use quorate_resilience::Quota;
-use quorate_resilience::quorate_core::SplitMix64;
+use quorate_resilience::quorate_core::{Bytes, SplitMix64};
 use quorate_resilience::rate::shared::{Bucket, RedisStore, Request, Store, redis};
+use sha2::{Digest as _, Sha256};
 
 use crate::stores::{DAY, command, database, limiter};
 
@@ -21,7 +22,7 @@ async fn valkey_follows_the_rule() {
 
     assert_rule(store, async |key, next| {
         let mut swap = redis::cmd("GETSET");
-        swap.arg([b"quorate:limit:1:", key].concat());
+        swap.arg(format!("quorate:limit:2:{:x}", Bytes::copy_from_slice(&Sha256::digest(key))));
         // Release 0.1.2 has stored no tolerance.
         let bucket = format!("{} {} {}", next.updated_at_micros, next.debt, next.tolerance);
         swap.arg(bucket.strip_suffix(" 0").unwrap_or(&bucket));
@@ -52,8 +53,21 @@ async fn the_key_of_a_bucket_never_changes_and_expires_with_its_debt() {
     let Some(server) = valkey::Server::start() else { return };
     limiter(RedisStore::from_url(&server.url()).unwrap(), 3).check("ada").await.unwrap();
 
-    let seconds: u64 = command(&server, &["TTL", "quorate:limit:1:17280000000000:3:3:api:ada"]);
+    let key = "quorate:limit:2:ac1696b1ea85e881c7af4a89cbe0e2d46bd735cbe837ba44d53a27b397775cdb";
+    let seconds: u64 = command(&server, &["TTL", key]);
     assert!((80_000..=DAY.as_secs() + 1).contains(&seconds), "{seconds}");
+}
+
+#[tokio::test]
+async fn a_bucket_of_version_1_keeps_its_debt() {
+    let Some(server) = valkey::Server::start() else { return };
+    let (seconds, _): (u64, u64) = command(&server, &["TIME"]);
+    let two_cells = format!("{seconds}000000 34560000000000");
+    command::<()>(&server, &["SET", "quorate:limit:1:17280000000000:3:3:api:ada", &two_cells]);
+
+    let limiter = limiter(RedisStore::from_url(&server.url()).unwrap(), 3);
+    limiter.check("ada").await.unwrap();
+    assert!(limiter.check("ada").await.is_err());
 }
 
 /// `swap` stores a bucket under a key, and returns the former one.
@@ -107,6 +121,6 @@ fn bucket_of(stored: &str) -> Bucket {
 }
 
 const SWAP: &str = "
-    update quorate.limits bucket set updated_at_micros = $2, debt = $3, tolerance = $4
-    from quorate.limits former where bucket.key = sha256($1) and former.key = bucket.key
+    update quorate_limits.limits bucket set updated_at_micros = $2, debt = $3, tolerance = $4
+    from quorate_limits.limits former where bucket.key = sha256($1) and former.key = bucket.key
     returning concat_ws(' ', former.updated_at_micros, former.debt, former.tolerance)";

@@ -12,7 +12,7 @@ use quorate_resilience::{Quota, SharedLimiter};
 pub(crate) async fn database(url: &str) -> Database {
     // The ping of the pool would meet the faults of the relay before any statement does.
     let pool = PgPoolOptions::new().test_before_acquire(false).connect_lazy(url).unwrap();
-    Database::open(pool, Default::default()).await.unwrap()
+    Database::open(pool, quorate_postgres::Config::new("limits")).await.unwrap()
 }
 
 pub(crate) fn command<T: FromRedisValue>(server: &Server, words: &[&str]) -> T {

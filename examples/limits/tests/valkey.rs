@@ -1,5 +1,8 @@
 //! Restarts, lost scripts, foreign values and wrong settings.
 
+use std::sync::{Arc, Mutex};
+
+use quorate_harness::guide;
 use quorate_harness::valkey::Server;
 use quorate_resilience::rate::shared::{CheckError, RedisStore, StoreError, redis};
 
@@ -24,19 +27,75 @@ async fn a_restart_is_an_outage_only_while_the_server_is_down() {
 }
 
 #[tokio::test]
-async fn a_connection_of_the_user_survives_a_flush_of_the_scripts() {
+async fn a_flush_of_the_scripts_is_no_outage() {
     let Some(server) = Server::start() else { return };
-    let client = redis::Client::open(server.url()).unwrap();
-    let patient =
-        redis::AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-    let connection = client.get_multiplexed_async_connection_with_config(&patient).await.unwrap();
-    let limiter = limiter(RedisStore::new(connection), 2);
+    let limiter = limiter(RedisStore::from_url(&server.url()).unwrap(), 2);
 
     for _ in 0..2 {
         limiter.check("ada").await.unwrap();
         command::<()>(&server, &["SCRIPT", "FLUSH"]);
     }
     assert!(matches!(limiter.check("ada").await, Err(CheckError::Limited { .. })));
+}
+
+#[tokio::test]
+async fn a_failover_is_no_outage_once_the_name_has_moved() {
+    let (Some(former), Some(primary)) = (Server::start(), Server::start()) else { return };
+    let address = Arc::new(Mutex::new(former.url()));
+    let name = Arc::clone(&address);
+    let store = RedisStore::new(move || {
+        let client = redis::Client::open(name.lock().unwrap().as_str()).unwrap();
+        let patient = redis::AsyncConnectionConfig::new()
+            .set_connection_timeout(None)
+            .set_response_timeout(None);
+        async move { client.get_multiplexed_async_connection_with_config(&patient).await }
+    });
+    let limiter = limiter(store, 10);
+    limiter.check("ada").await.unwrap();
+
+    command::<()>(&former, &["REPLICAOF", "127.0.0.1", &primary.port().to_string()]);
+    *address.lock().unwrap() = primary.url();
+    limiter.check("ada").await.unwrap();
+    assert_eq!(limiter.status().outages, 0);
+}
+
+#[tokio::test]
+async fn a_server_that_takes_no_writes_for_now_is_unavailable() {
+    let Some(server) = Server::start() else { return };
+    let Some(other) = Server::start() else { return };
+    let limiter = limiter(RedisStore::from_url(&server.url()).unwrap(), 10);
+    let replica_of = format!("REPLICAOF 127.0.0.1 {}", other.port());
+    for (fault, cure) in [
+        ("CONFIG SET maxmemory 1", "CONFIG SET maxmemory 0"),
+        ("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0"),
+        (&replica_of, "REPLICAOF NO ONE"),
+    ] {
+        command::<()>(&server, &Vec::from_iter(fault.split(' ')));
+        let error = limiter.ping().await.unwrap_err();
+        assert!(matches!(error, StoreError::Unavailable { .. }), "{fault}: {error}");
+        command::<()>(&server, &Vec::from_iter(cure.split(' ')));
+        limiter.ping().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_ping_tests_each_right_of_the_guide_and_no_key_is_stored_in_the_clear() {
+    let Some(server) = Server::start() else { return };
+    let rights = Vec::from_iter(guide::block_with("ACL SETUSER").split(' '));
+    let url = format!("redis://shop:secret@127.0.0.1:{}", server.port());
+    let limiter = || limiter(RedisStore::from_url(&url).unwrap(), 10);
+    command::<()>(&server, &rights);
+    limiter().check("ada@example.org").await.unwrap();
+    let [key]: [String; 1] = command(&server, &["KEYS", "*"]);
+    assert!(!key.contains("example"), "{key}");
+
+    for right in rights.iter().filter(|word| word.starts_with('+')) {
+        command::<()>(&server, &["ACL", "SETUSER", "shop", &right.replace('+', "-")]);
+        let error = limiter().ping().await.unwrap_err();
+        assert!(matches!(error, StoreError::Misconfigured { .. }), "{right}: {error}");
+        command::<()>(&server, &rights);
+        limiter().ping().await.unwrap();
+    }
 }
 
 #[tokio::test]

@@ -34,7 +34,7 @@ fn run(kills: usize) {
     service.query(SLOW_STEPS);
 
     let oldest = service.place(0);
-    service.until("select step from quorate.open_sagas", "signal paid");
+    service.until("select step from quorate_shop.open_sagas", "signal paid");
     for round in 0..kills {
         let patient = service.place(0);
         let racing = service.place(1);
@@ -56,11 +56,14 @@ fn run(kills: usize) {
     for (order, is_packed) in [(oldest, false), (newest, true)] {
         service.pay(order);
         assert_eq!(service.request(0, order, "/payment -d other"), "paid already\n");
-        service.until(&format!("select outcome from quorate.sagas where key = '{order}'"), "done");
+        service.until(
+            &format!("select outcome from quorate_shop.sagas where key = '{order}'"),
+            "done",
+        );
         assert_eq!(service.request(1, order, ""), format!("shipped, paid by pay-{order}\n"));
         assert_eq!(service.request(0, order, "/history").contains("step pack done"), is_packed);
     }
-    service.until("select key, state, last_error from quorate.open_sagas", "");
+    service.until("select key, state, last_error from quorate_shop.open_sagas", "");
     service.check_books();
 }
 
@@ -150,5 +153,5 @@ const SLOW_STEPS: &str = "
 const BOOKS: &str = "
     select outcome, state, (select count(*) from shipments where id = o.id),
         is_void, payment, refund
-    from orders o join invoices using (id) join quorate.sagas on key = o.id::text
+    from orders o join invoices using (id) join quorate_shop.sagas on key = o.id::text
     order by o.id";

@@ -14,7 +14,8 @@ use crate::{Breaker, Rejected};
 /// Answers 503 with `Retry-After`, or `UNAVAILABLE` for gRPC, while a [`Breaker`] is open.
 ///
 /// Failures are errors of the service, the statuses 5xx, and the gRPC codes `UNKNOWN`,
-/// `DEADLINE_EXCEEDED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
+/// `DEADLINE_EXCEEDED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`. So are undefined codes, and
+/// `CANCELLED`, with which a server of tonic answers its own timeout.
 ///
 /// An HTTP response counts when its head arrives. A gRPC response counts when its status is read,
 /// usually from the trailers, and fails if it ends without one. As the probe of a half-open

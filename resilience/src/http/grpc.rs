@@ -21,8 +21,12 @@ pub(super) fn code(headers: &HeaderMap) -> Option<i32> {
 }
 
 /// Returns whether `code` shows a fault of the server, and not of the request.
-pub(super) const fn is_failure(code: i32) -> bool {
-    matches!(code, UNKNOWN | DEADLINE_EXCEEDED | INTERNAL | UNAVAILABLE | DATA_LOSS)
+///
+/// `CANCELLED` is a fault, because tonic answers with it when a timeout ends a handler. A client
+/// that has cancelled its call reads no status. A code that gRPC does not define is `UNKNOWN`.
+pub(super) fn is_failure(code: i32) -> bool {
+    matches!(code, CANCELLED | UNKNOWN | DEADLINE_EXCEEDED | INTERNAL | UNAVAILABLE | DATA_LOSS)
+        || !(OK..=UNAUTHENTICATED).contains(&code)
 }
 
 /// Returns the delay that a server asks for. A negative or malformed value forbids a retry, and
@@ -56,6 +60,8 @@ pub(super) const MESSAGE: &str = "grpc-message";
 pub(super) const PUSHBACK: &str = "grpc-retry-pushback-ms";
 const TIMEOUT: &str = "grpc-timeout";
 
+const OK: i32 = 0;
+const CANCELLED: i32 = 1;
 const UNKNOWN: i32 = 2;
 pub(super) const INVALID_ARGUMENT: i32 = 3;
 const DEADLINE_EXCEEDED: i32 = 4;
@@ -63,6 +69,7 @@ pub(super) const RESOURCE_EXHAUSTED: i32 = 8;
 const INTERNAL: i32 = 13;
 pub(super) const UNAVAILABLE: i32 = 14;
 const DATA_LOSS: i32 = 15;
+const UNAUTHENTICATED: i32 = 16;
 
 /// The units of a timeout by their letters, from the finest.
 const UNITS: [(char, Duration); 6] = [

@@ -78,7 +78,8 @@ impl<B> RetryLayer<B> {
         self
     }
 
-    /// Sets the HTTP statuses that are retried. Default: 408, 429, 500, 502, 503 and 504.
+    /// Sets the HTTP statuses that are retried. Default: 408, 429, 500, 502, 503 and 504. A 409
+    /// with `Retry-After` is also retried whenever the request has an `Idempotency-Key`.
     #[must_use]
     pub fn statuses(mut self, statuses: impl IntoIterator<Item = u16>) -> Self {
         Arc::make_mut(&mut self.rules).statuses = statuses.into_iter().collect();

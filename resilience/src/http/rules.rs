@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use http::header::{DATE, RETRY_AFTER};
 use http::request::Parts;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Request, Response, StatusCode};
 use quorate_core::Timer as _;
 use tower_service::Service;
 
@@ -74,7 +74,7 @@ impl Rules {
         let mut is_repeated = false;
         let mut last = service.call(Request::from_parts(head.clone(), map_body(body))).await;
 
-        while let Some(requested) = self.delay_before_retry(&last)
+        while let Some(requested) = self.delay_before_retry(&head, &last)
             && !kept.is_lost()
         {
             let tries = tries.get_or_insert_with(|| Retry::with_backoff(&self.backoff, deadline));
@@ -116,7 +116,11 @@ impl Rules {
     }
 
     /// Returns the least delay before a retry, or `None` if `result` is final.
-    fn delay_before_retry<R, E>(&self, result: &Result<Response<R>, E>) -> Option<Duration> {
+    fn delay_before_retry<R, E>(
+        &self,
+        request: &Parts,
+        result: &Result<Response<R>, E>,
+    ) -> Option<Duration> {
         let Ok(response) = result else { return Some(Duration::ZERO) };
         if is_from_breaker(response) {
             return None;
@@ -130,6 +134,13 @@ impl Rules {
             // Without a pushback, this code may also mean that the message is too large.
             Some(grpc::RESOURCE_EXHAUSTED) => grpc::pushback(headers)?,
             None if self.statuses.contains(&response.status().as_u16()) => {
+                retry_after(headers).unwrap_or_default()
+            }
+            // An earlier attempt with this key is still running, and the retry gets its response.
+            None if response.status() == StatusCode::CONFLICT
+                && has_key(request)
+                && headers.contains_key(RETRY_AFTER) =>
+            {
                 retry_after(headers).unwrap_or_default()
             }
             _ => return None,
@@ -149,8 +160,11 @@ impl fmt::Debug for Rules {
 }
 
 fn is_idempotent(head: &Parts) -> bool {
-    let key = head.headers.get("idempotency-key");
-    head.method.is_idempotent() || key.is_some_and(|key| !key.is_empty())
+    head.method.is_idempotent() || has_key(head)
+}
+
+fn has_key(head: &Parts) -> bool {
+    head.headers.get("idempotency-key").is_some_and(|key| !key.is_empty())
 }
 
 fn is_from_breaker<R>(response: &Response<R>) -> bool {

@@ -55,6 +55,17 @@ fn only_idempotent_requests_are_repeated() {
 }
 
 #[test]
+fn a_conflict_is_repeated_only_with_a_key_and_a_delay() {
+    for (head, response, expected) in [
+        ("POST; idempotency-key=7", "409; retry-after=0", 3),
+        ("POST; idempotency-key=7", "409", 1),
+        ("PUT", "409; retry-after=0", 1),
+    ] {
+        assert_eq!(attempts(&retries(), head, response), expected, "{head} {response}");
+    }
+}
+
+#[test]
 fn settings_change_the_decision() {
     assert_eq!(attempts(&retries().idempotent_if(|_| true), "POST", "503"), 3);
     assert_eq!(attempts(&retries().statuses([409]), "GET", "409"), 3);

@@ -10,7 +10,7 @@ use quorate::{Host, HostConfig};
 use quorate_object_store::object_store::ObjectStoreExt as _;
 use quorate_object_store::object_store::memory::InMemory;
 use quorate_object_store::object_store::path::Path as Key;
-use quorate_object_store::{Bucket, Config, Election};
+use quorate_object_store::{Bucket, Config, Election, Generation};
 use quorate_transactions::workflow::Workflows;
 
 use crate::adapter::{Adapter, Contents, Result};
@@ -37,7 +37,8 @@ impl Adapter for Objects {
         let bucket = Bucket::open(store.clone(), Config::default()).await?;
 
         let config = HostConfig::new(arguments.node(), "trips", arguments.peers());
-        let host = Host::builder(config).storage(bucket.storages("trips")).start().await?;
+        let storages = bucket.storages("trips", Generation(1));
+        let host = Host::builder(config).storage(storages).start().await?;
         let sagas = Workflows::on(&host, "sagas", workflows::functions()).await?;
         let trips = Trips { sagas, node: arguments.node() };
         Ok(Self { bucket, trips, _host: host, _store: store })
@@ -56,7 +57,7 @@ impl Adapter for Objects {
 
     async fn resume(&self) -> Result {
         expect_later_token(self.bucket.election("leader")).await?;
-        self.bucket.log("orders").await?.append("today").await?;
+        self.bucket.log("orders", Generation(1)).await?.append("today").await?;
         self.trips.resume().await
     }
 }

@@ -124,7 +124,7 @@ impl Requests {
 }
 
 pub(crate) async fn open(pool: PgPool) -> Result<Database> {
-    let mut config = Config::default();
+    let mut config = Config::new("writes").adopt("quorate");
     config.lease = Duration::from_secs(3);
     config.key_retention = RETENTION;
     config.barrier_retention = RETENTION;
@@ -135,7 +135,7 @@ pub(crate) async fn open(pool: PgPool) -> Result<Database> {
 
 fn call_of(key: &str, value: Option<&str>) -> Call {
     let request = format!("{key}={}", value.unwrap_or_default());
-    Call::new(&request, &request)
+    Call::new("writer", &request, &request)
 }
 
 /// Runs a step. The outcome of the saga is the stored output of its first step.

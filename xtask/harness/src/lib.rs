@@ -4,6 +4,7 @@
 pub mod campaign;
 mod daemon;
 mod directories;
+pub mod guide;
 mod mount;
 mod nodes;
 pub mod open_files;

@@ -10,7 +10,7 @@ mod server;
 use std::path::PathBuf;
 
 pub use pooler::Pooler;
-pub use server::Server;
+pub use server::{BaseBackup, Server};
 
 /// Looks for `program` on the path and then in `directories`, or reports the skipped test.
 fn find(program: &str, package: &str, directories: Vec<PathBuf>) -> Option<PathBuf> {

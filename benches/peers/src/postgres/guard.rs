@@ -47,7 +47,7 @@ pub async fn pgbench(server: &Server, tables: &Tables, time: Duration) -> Result
 }
 
 async fn charge(database: Database) -> Result<()> {
-    let call = Call::new(random_below(1 << 63).to_string(), "100 cents");
+    let call = Call::new("ada", random_below(1 << 63).to_string(), "100 cents");
     let mut tx = database.pool().begin().await?;
     let guarded = database.guard(&mut tx, &call, async |tx| {
         sqlx::query("insert into charges values ($1)").bind(100_i64).execute(&mut **tx).await?;

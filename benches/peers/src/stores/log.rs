@@ -99,7 +99,9 @@ impl Bench {
     }
 
     fn ours(&self, load: Load) -> f64 {
-        let log = self.runtime.block_on(self.bucket.log(&unique().to_string())).expect(RUNS);
+        let name = unique().to_string();
+        let token = quorate_object_store::Generation(1);
+        let log = self.runtime.block_on(self.bucket.log(&name, token)).expect(RUNS);
         self.nanoseconds_each(&Side::Ours(log), load)
     }
 

@@ -1,12 +1,14 @@
 //! Carries out the requests of the cores with the crate `object_store`.
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
-use object_store::{Error as StoreError, GetOptions, ObjectStore, PutMode, UpdateVersion};
+use object_store::{
+    Attribute, Error as StoreError, GetOptions, ObjectStore, PutMode, UpdateVersion,
+};
 
-use super::explain::{explain, is_bucket_missing};
+use super::explain::{Answer, explain, proves_absence};
 use crate::Error;
 use crate::driver::{Activity, Store};
 use crate::request::{Condition, Listed, Request, Response, Version};
@@ -27,12 +29,19 @@ impl Objects {
         let options = GetOptions { if_none_match, ..GetOptions::default() };
         let found = match self.store.get_opts(&path_of(key)?, options).await {
             Ok(found) => found,
-            Err(error) if is_bucket_missing(&error) => return Err(Error::NoBucket),
-            Err(StoreError::NotFound { .. }) => return Ok(Response::Absent),
             Err(StoreError::NotModified { .. }) => return Ok(Response::Unchanged),
-            Err(error) => return Err(explain(error)),
+            Err(error) if proves_absence(&error) => return Ok(Response::Absent),
+            Err(error) => {
+                let is_absent =
+                    Answer::of(&error).may_hide_absence() && !self.is_listed(key).await?;
+                return if is_absent { Ok(Response::Absent) } else { Err(explain(error)) };
+            }
         };
 
+        let content_type = found.attributes.get(&Attribute::ContentType);
+        if content_type.is_some_and(|name| name.starts_with("text/html")) {
+            return Err(Error::unavailable("a web page has answered in place of the store"));
+        }
         if found.meta.size > OBJECT_BYTES_MAX {
             return Err(Error::corrupt(key, "it is larger than any object of this crate"));
         }
@@ -41,6 +50,14 @@ impl Objects {
         let parts = found.into_stream().inspect_ok(|_| activity.note_now());
         let content = object_store::collect_bytes(parts, Some(bytes)).await.map_err(explain)?;
         Ok(Response::Found { content, version })
+    }
+
+    async fn is_listed(&self, key: &str) -> Result<bool, Error> {
+        let (directory, _) = key.rsplit_once('/').expect("each object is in a directory");
+        // Keys are ASCII, and this one sorts after its own beginning.
+        let before = path_of(&key[..key.len() - 1])?;
+        let listing = self.store.list_with_offset(Some(&path_of(directory)?), &before);
+        listing.try_any(|object| ready(object.location.as_ref() == key)).await.map_err(explain)
     }
 
     async fn put(
@@ -66,7 +83,6 @@ impl Objects {
             {
                 Ok(Response::Refused)
             }
-            Err(StoreError::NotFound { .. }) => Err(Error::NoBucket),
             Err(error) => Err(explain(error)),
         }
     }
@@ -94,7 +110,8 @@ impl Objects {
         let mut results = self.store.delete_stream(paths.boxed());
         while let Some(result) = results.next().await {
             match result {
-                Ok(_) | Err(StoreError::NotFound { .. }) => {}
+                Ok(_) => {}
+                Err(error) if proves_absence(&error) => {}
                 Err(error) => return Err(explain(error)),
             }
         }

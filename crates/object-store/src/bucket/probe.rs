@@ -1,10 +1,11 @@
-//! Checks that a store obeys conditional writes. Some servers and proxies accept the headers and
-//! ignore them, and every candidate would then win its election.
+//! Checks the rights of a key, and that the store obeys conditional writes. Some servers and
+//! proxies accept the headers and ignore them, and every candidate would then win its election.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::Certainty as _;
 
 use crate::driver::{self, Store};
 use crate::request::{Condition, Request, Response, Version};
@@ -17,26 +18,37 @@ struct Probe<'a> {
     timeout: Duration,
 }
 
-#[expect(clippy::disallowed_methods, reason = "the key must differ between processes")]
-pub(super) async fn check(store: &Arc<dyn Store>, config: &Config) -> Result<(), Error> {
-    let key = format!("probes/{:016x}", quorate_core::system::random());
-    let probe = Probe { store, key, timeout: config.timeout };
+/// Returns the problem to report if the key may do all but delete.
+pub(super) async fn check(
+    store: &Arc<dyn Store>,
+    config: &Config,
+) -> Result<Option<String>, Error> {
+    let probe = Probe { store, key: new_key(), timeout: config.timeout };
 
     // A list finds a wrong endpoint, key or bucket. At a put, SeaweedFS would create that bucket.
     let after = probe.key.clone();
-    probe.call(Request::List { directory: "probes".to_owned(), after, limit: 1 }).await?;
+    probe.call(Request::List { directory: DIRECTORY.to_owned(), after, limit: 1 }).await?;
     if config.is_read_only {
-        return Ok(());
+        return Ok(None);
     }
 
     let checked = probe.check_conditions().await;
-    if matches!(checked, Ok(()) | Err(Error::Unsupported { .. })) {
-        // Elections need no right to delete, so this failure only leaves a few bytes.
-        if let Err(error) = probe.call(Request::Delete { keys: vec![probe.key.clone()] }).await {
-            driver::warn(&error);
-        }
+    if !matches!(checked, Ok(()) | Err(Error::Unsupported { .. })) {
+        return checked.map(|()| None);
     }
-    checked
+    // Elections need no right to delete, so this does not fail the start.
+    let deleted = probe.call(Request::Delete { keys: vec![probe.key.clone()] }).await;
+    checked?;
+    Ok(deleted.err().filter(Error::is_permanent).map(|error| {
+        format!(
+            "logs only grow, because objects cannot be deleted: allow s3:DeleteObject ({error})"
+        )
+    }))
+}
+
+#[expect(clippy::disallowed_methods, reason = "the key must differ between processes")]
+pub(super) fn new_key() -> String {
+    format!("{DIRECTORY}/{:016x}", quorate_core::system::random())
 }
 
 impl Probe<'_> {
@@ -78,6 +90,8 @@ impl Probe<'_> {
         driver::call(self.store, request, self.timeout).await
     }
 }
+
+pub(super) const DIRECTORY: &str = "probes";
 
 /// S3 may refuse a put that overlaps with its own repeat, but not so many in a row.
 const PUTS_MAX: u32 = 8;

@@ -3,18 +3,27 @@
 #[cfg(feature = "s3")]
 mod s3;
 
+use std::sync::Arc;
+
 use object_store::ObjectStore;
 use object_store::memory::InMemory;
 use object_store::path::Path;
+use object_store::prefix::PrefixStore;
 use url::{Position, Url};
 
+use super::objects::Objects;
+#[cfg(feature = "s3")]
+use super::pruning::{Pruning, Versions};
 use crate::Error;
+use crate::driver::Store;
 
 pub(crate) struct Location {
     pub(crate) store: Box<dyn ObjectStore>,
     pub(crate) prefix: Path,
     /// The scheme and the bucket, such as `s3://shop`.
     pub(crate) root: String,
+    #[cfg(feature = "s3")]
+    versions: Option<Versions>,
 }
 
 /// The layer that repeats a failed request, and limits its time.
@@ -50,15 +59,38 @@ impl Location {
             return Err(Error::invalid("the prefix has a secret: write the options after `?`"));
         }
 
+        #[cfg(feature = "s3")]
+        let mut versions = None;
         let store: Box<dyn ObjectStore> = match (url.scheme(), url.host_str()) {
             ("memory", _) => Box::new(InMemory::new()),
             #[cfg(feature = "s3")]
-            ("s3", Some(bucket)) => Box::new(s3::connect(bucket, &url, retries)?),
+            ("s3", Some(bucket)) => {
+                let (store, options) = s3::connect(bucket, &url, retries)?;
+                versions = Some(Versions::new(store.clone(), prefix.clone(), options));
+                Box::new(store)
+            }
             #[cfg(not(feature = "s3"))]
             ("s3", _) => return Err(Error::invalid("turn on the feature `s3` for this URL")),
             _ => return Err(Error::invalid(FORMS)),
         };
-        Ok(Self { store, prefix, root: url[..Position::BeforePath].to_owned() })
+        Ok(Self {
+            store,
+            prefix,
+            root: url[..Position::BeforePath].to_owned(),
+            #[cfg(feature = "s3")]
+            versions,
+        })
+    }
+
+    /// Returns the store of the cores.
+    pub(super) fn into_store(self, is_read_only: bool) -> Arc<dyn Store> {
+        let store = Box::new(PrefixStore::new(self.store, self.prefix));
+        let objects = Objects { store, is_read_only };
+        #[cfg(feature = "s3")]
+        if let Some(versions) = self.versions {
+            return Arc::new(Pruning::new(objects, versions));
+        }
+        Arc::new(objects)
     }
 }
 

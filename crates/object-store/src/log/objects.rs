@@ -1,6 +1,7 @@
 //! The three kinds of objects of a log.
 
 use bytes::{Bytes, BytesMut};
+use quorate_clocks::Generation;
 use quorate_core::{DecodeError, Wire, varint};
 
 use super::keys::SegmentName;
@@ -11,10 +12,12 @@ use crate::request::Version;
 /// The state of a log. Each commit and each takeover is one compare-and-set of it.
 ///
 /// ```text
-/// log (8 bytes) | epoch (varint) | writer (8 bytes) | revision (varint)
+/// token (varint) | log (8 bytes) | epoch (varint) | writer (8 bytes) | revision (varint)
 ///     | former_writer (8 bytes) | inherited_revision (varint) | low_water_mark (varint)
 ///     | number of runs (varint) | for each run: writer (8 bytes), last_index (varint) | tail
 /// ```
+///
+/// This is version 2. Version 1 lacks the token, which then counts as 0.
 ///
 /// # Invariants
 ///
@@ -23,6 +26,8 @@ use crate::request::Version;
 /// - The records from `low_water_mark` up to the tail are in the segments of `runs`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Manifest {
+    /// The fencing token of the writer.
+    pub(super) token: Generation,
     /// A random id, which tells this log from a deleted one of the same name.
     pub(super) log: u64,
     /// Counts the writers, from 1.
@@ -116,14 +121,36 @@ impl Manifest {
         self.runs.retain(|run| run.last_index >= index);
         self.tail.skip_to(index);
     }
+
+    /// Reads the fields that follow the token.
+    fn decode_after(token: Generation, input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            token,
+            log: u64::decode(input)?,
+            epoch: take_counter("epoch", input)?,
+            writer: u64::decode(input)?,
+            revision: take_counter("revision", input)?,
+            former_writer: u64::decode(input)?,
+            inherited_revision: take_counter("inherited revision", input)?,
+            low_water_mark: take_counter("low-water mark", input)?,
+            runs: decode_runs(input)?,
+            tail: Records::decode(input)?,
+        })
+    }
 }
 
 impl Format for Manifest {
     const MAGIC: &[u8; 4] = b"QMAN";
+    const VERSION: u8 = 2;
+
+    fn decode_older(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Self::decode_after(Generation(0), input)
+    }
 }
 
 impl Wire for Manifest {
     fn encode(&self, out: &mut BytesMut) {
+        varint::put(self.token.0, out);
         self.log.encode(out);
         varint::put(self.epoch, out);
         self.writer.encode(out);
@@ -141,17 +168,7 @@ impl Wire for Manifest {
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self {
-            log: u64::decode(input)?,
-            epoch: take_counter("epoch", input)?,
-            writer: u64::decode(input)?,
-            revision: take_counter("revision", input)?,
-            former_writer: u64::decode(input)?,
-            inherited_revision: take_counter("inherited revision", input)?,
-            low_water_mark: take_counter("low-water mark", input)?,
-            runs: decode_runs(input)?,
-            tail: Records::decode(input)?,
-        })
+        Self::decode_after(Generation(varint::take("token", input)?), input)
     }
 }
 

@@ -21,7 +21,7 @@ use crate::{Bucket, Error};
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), quorate_object_store::Error> {
 /// # let bucket = quorate_object_store::Bucket::from_url("memory://").await?;
-/// let log = bucket.log("orders").await?;
+/// let log = bucket.log("orders", quorate_object_store::Generation(1)).await?;
 /// log.append("order 16").await?;
 /// let index = log.append("order 17").await?;
 ///

@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use quorate_clocks::Generation;
 use quorate_core::{DecodeError, Storage, StorageError, Wire, WriteId};
 
 use super::cursor::AtEnd;
@@ -42,9 +43,13 @@ struct State {
 }
 
 impl<R> LogStorage<R> {
-    pub(crate) async fn open(bucket: &Bucket, name: &str) -> Result<Self, Error> {
+    pub(crate) async fn open(
+        bucket: &Bucket,
+        name: &str,
+        token: Generation,
+    ) -> Result<Self, Error> {
         Ok(Self {
-            log: bucket.log(name).await?,
+            log: bucket.log(name, token).await?,
             name: name.to_owned(),
             state: Mutex::default(),
             running_append: tokio::sync::Mutex::default(),

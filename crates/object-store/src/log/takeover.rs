@@ -1,5 +1,6 @@
 //! The rule by which a new writer fences the former one.
 
+use quorate_clocks::Generation;
 use quorate_core::{Instant, RequestId};
 
 use super::keys::Keys;
@@ -23,6 +24,8 @@ use crate::request::{Condition, Request, Response};
 #[derive(Clone, Debug, PartialEq)]
 pub struct Takeover {
     keys: Keys,
+    /// The fencing token of the new writer.
+    token: Generation,
     /// The random id of the new writer.
     writer: u64,
     give_up_at: Instant,
@@ -54,9 +57,10 @@ enum Step {
 impl Takeover {
     /// `writer` is a random number. A refused claim is repeated until `give_up_at`.
     #[must_use]
-    pub const fn new(keys: Keys, writer: u64, give_up_at: Instant) -> Self {
+    pub const fn new(keys: Keys, token: Generation, writer: u64, give_up_at: Instant) -> Self {
         Self {
             keys,
+            token,
             writer,
             give_up_at,
             refusals: 0,
@@ -129,12 +133,17 @@ impl Takeover {
         if head.manifest.writer == self.writer {
             return Ok(Step::Announce(head));
         }
+        // A former leader has resumed. It must not even ask its successor to yield.
+        if head.manifest.token > self.token {
+            return Err(Error::Fenced);
+        }
         if !self.has_listed {
             return Ok(Step::ListSegments(head));
         }
         self.check_time(now)?;
 
         let Head { mut manifest, version } = head;
+        manifest.token = self.token;
         manifest.epoch += 1;
         manifest.former_writer = manifest.writer;
         manifest.writer = self.writer;
@@ -144,6 +153,7 @@ impl Takeover {
 
     const fn first_manifest(&self) -> Manifest {
         Manifest {
+            token: self.token,
             log: self.writer,
             epoch: 1,
             writer: self.writer,

@@ -8,7 +8,7 @@ use quorate_core::{Instant, NodeId, Reply, RequestId};
 use quorate_object_store::internal::{
     AtEnd, Change, Client, Collector, Cursor, Head, Keys, Takeover, Writer,
 };
-use quorate_object_store::{Bytes, Config, Error};
+use quorate_object_store::{Bytes, Config, Error, Generation};
 use quorate_sim::{Law, Node};
 
 use super::world::{Context, Process, Processes};
@@ -31,7 +31,7 @@ pub(super) struct User {
 
 #[derive(Clone, Debug)]
 pub(super) enum Report {
-    Opening,
+    Opening(Generation),
     Opened,
     Appending(u64),
     Appended { value: u64, outcome: Result<u64, Error> },
@@ -48,9 +48,12 @@ impl User {
     fn open(&mut self, context: &mut Context<Report>) {
         let is_closed = self.writer.is_none() && self.takeover.is_none();
         if context.is_due(&mut self.open_at, 4000) && is_closed {
-            let takeover = Takeover::new(keys(), context.random.next_u64(), context.now + TIMEOUT);
+            let is_former_leader = context.random.below(4) == 0;
+            let token = Generation(if is_former_leader { 1 } else { 2 });
+            let writer = context.random.next_u64();
+            let takeover = Takeover::new(keys(), token, writer, context.now + TIMEOUT);
             self.takeover = context.start(takeover, TIMEOUT);
-            context.report(Report::Opening);
+            context.report(Report::Opening(token));
         }
 
         let Some(outcome) = context.run(&mut self.takeover).pop() else { return };
@@ -168,6 +171,7 @@ pub(super) struct OneHistory {
     /// Writers are numbered in the order in which they have opened the log.
     last_writer: u64,
     last_fenced_writer: u64,
+    max_token: Generation,
     views: BTreeMap<NodeId, View>,
     seen: BTreeSet<&'static str>,
 }
@@ -177,6 +181,9 @@ struct View {
     writer: u64,
     /// The last writer when this process began to open the log.
     predecessor: u64,
+    token: Generation,
+    /// Whether a greater token had opened the log when this process began to.
+    is_outdated: bool,
     last_read: Option<u64>,
     /// The last committed index when the open read began.
     must_reach: u64,
@@ -217,8 +224,16 @@ impl Law<Processes<User>> for OneHistory {
     fn delivered(&mut self, node: &Node<Processes<User>>, report: &Report) -> Result<(), String> {
         let view = self.views.entry(node.id).or_default();
         match report.clone() {
-            Report::Opening => view.predecessor = self.last_writer,
+            Report::Opening(token) => {
+                view.predecessor = self.last_writer;
+                view.token = token;
+                view.is_outdated = token < self.max_token;
+            }
+            Report::Opened if view.is_outdated => {
+                return Err("a former leader has opened the log".to_owned());
+            }
             Report::Opened => {
+                self.max_token = self.max_token.max(view.token);
                 self.last_writer += 1;
                 view.writer = self.last_writer;
                 self.last_fenced_writer = self.last_fenced_writer.max(view.predecessor);

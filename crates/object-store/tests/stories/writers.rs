@@ -10,7 +10,7 @@ use quorate_object_store::internal::{
 use quorate_object_store::{Bytes, Certainty as _, Error};
 
 use super::{Actor, Serve, at};
-use crate::lab::config;
+use crate::lab::{TOKEN, config};
 use crate::model::Model;
 
 /// While the first writer is paused, one or two others append, and collect all that it knows.
@@ -329,7 +329,7 @@ fn append(writer: &mut Actor<Writer>, record: &str) {
 }
 
 fn take_over(id: u64) -> Actor<Takeover> {
-    Actor::new(Takeover::new(keys(), id, at(30_000)))
+    Actor::new(Takeover::new(keys(), TOKEN, id, at(30_000)))
 }
 
 fn writer(head: Head) -> Actor<Writer> {

@@ -53,6 +53,11 @@ impl Exchange {
         let mut tx = database.pool().begin_with(AssertSqlSafe(begin)).await.map_err(to_problem)?;
 
         if let Some(key) = &key {
+            if let Some(stored) = key.find_former(database, &mut tx).await.map_err(to_problem)? {
+                tx.commit().await.map_err(to_problem)?;
+                return answer_retry(database, key, Some(stored)).map(Begun::Replay);
+            }
+
             let is_reserved = key.reserve(database, &mut tx).await.map_err(to_problem)?;
             if !is_reserved {
                 let stored = key.find(database, &mut tx).await.map_err(to_problem)?;

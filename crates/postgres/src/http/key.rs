@@ -12,7 +12,10 @@ use crate::config::KEY_BYTES_MAX;
 
 /// An idempotency key, with the hashes that tell a retry from a different request.
 pub(super) struct Key {
+    /// The key as the client has sent it, and as release 0.1 has stored it.
     pub(super) value: Vec<u8>,
+    /// The stored form of the key.
+    pub(super) hash: [u8; 32],
     /// The hash of the user or tenant, to which the key is scoped.
     pub(super) caller: [u8; 32],
     /// The hash of the method, path, query and body. With `with_fingerprint`, the user's summary
@@ -34,6 +37,10 @@ impl Key {
         if value.is_none() && layer.requires_key {
             return Err(Problem::InvalidKey);
         }
+        let caller = (layer.caller)(&parts).unwrap_or_default();
+        if value.is_some() && caller.is_empty() && layer.requires_caller {
+            return Err(Problem::NoCaller);
+        }
 
         let max_bytes = layer.database.config().max_payload_bytes;
         let body = body::read(body, max_bytes).await.map_err(|error| match error {
@@ -51,8 +58,9 @@ impl Key {
             let exact_fingerprint = hash(&body);
             let summary = layer.summarize.as_ref().map(|summarize| summarize(&parts, &body));
             Self {
+                hash: fingerprint(&[&caller, &value]),
                 value,
-                caller: fingerprint(&[&(layer.caller)(&parts)]),
+                caller: fingerprint(&[&caller]),
                 fingerprint: summary.map_or(exact_fingerprint, |summary| hash(&summary)),
                 exact_fingerprint,
             }

@@ -14,6 +14,7 @@ use crate::events::event;
 /// Why the layer responds in place of the handler.
 pub(super) enum Problem {
     InvalidKey,
+    NoCaller,
     BrokenRequest,
     RequestTooLarge,
     Concurrent,
@@ -65,6 +66,7 @@ impl Problem {
             Self::InvalidKey => {
                 (StatusCode::BAD_REQUEST, "send one header Idempotency-Key of 1 to 1024 bytes")
             }
+            Self::NoCaller => (StatusCode::UNAUTHORIZED, "the caller is unknown: send credentials"),
             Self::BrokenRequest => {
                 (StatusCode::BAD_REQUEST, "the body is incomplete: send it again")
             }

@@ -133,7 +133,7 @@ impl Default for Meter {
         meter.register("lost_leases", "Sagas and relays that were taken away", Count::LostLeases);
         meter.register("sent_events", "Events that were sent, with retries", Count::SentEvents);
         meter.register("send_failures", "Batches that were not sent", Count::SendFailures);
-        meter.register("position_jumps", "Noticed failovers and restores", Count::PositionJumps);
+        meter.register("position_jumps", "Noticed restarts and restores", Count::PositionJumps);
         meter.register("deleted_rows", "Expired rows that were deleted", Count::DeletedRows);
         meter
     }

@@ -1,4 +1,4 @@
-//! The migrations that add tables and columns to version 1 of the schema.
+//! The migrations that follow the first one.
 
 use sqlx::{AssertSqlSafe, PgConnection};
 
@@ -10,10 +10,18 @@ pub(super) struct Addition {
     pub(super) file: &'static str,
     /// The number in the name of the file, and the position in `migrations`, from 1.
     number: usize,
-    /// The migration counts as applied if this table has `new_column`. Where the migration alters
-    /// an existing table, this is that table; see [`IS_APPLIED`].
-    altered_table: &'static str,
-    new_column: &'static str,
+    proof: Proof,
+}
+
+/// The effect by which a migration counts as applied. It concerns an older table where possible:
+/// restoring an older dump replaces the old tables, but leaves the new ones in place.
+enum Proof {
+    Column {
+        table: &'static str,
+        name: &'static str,
+    },
+    /// The outbox has its trigger, whose function names this schema.
+    OutboxTrigger,
 }
 
 impl Catalog {
@@ -24,12 +32,15 @@ impl Catalog {
         config: &Config,
         addition: &Addition,
     ) -> Result<(), Error> {
-        let is_applied: bool = sqlx::query_scalar(IS_APPLIED)
-            .bind(&self.schema)
-            .bind(addition.altered_table)
-            .bind(addition.new_column)
-            .fetch_one(&mut *tx)
-            .await?;
+        let test = match addition.proof {
+            Proof::Column { table, name } => {
+                sqlx::query_scalar(HAS_COLUMN).bind(&self.schema).bind(table).bind(name)
+            }
+            Proof::OutboxTrigger => {
+                sqlx::query_scalar(HAS_TRIGGER).bind(&self.schema).bind(&config.schema)
+            }
+        };
+        let is_applied: bool = test.fetch_one(&mut *tx).await?;
         if is_applied {
             return Ok(());
         }
@@ -78,32 +89,31 @@ pub(super) const ADDITIONS: [Addition; 4] = [
     Addition {
         file: include_str!("../../migrations/0002_quorate_outbox.sql"),
         number: 2,
-        altered_table: "relays",
-        new_column: "set_aside",
+        proof: Proof::Column { table: "relays", name: "set_aside" },
     },
     Addition {
         file: include_str!("../../migrations/0003_quorate_workflows.sql"),
         number: 3,
-        altered_table: "saga_queue",
-        new_column: "signal_count",
+        proof: Proof::Column { table: "saga_queue", name: "signal_count" },
     },
     Addition {
         file: include_str!("../../migrations/0004_quorate_limits_and_leases.sql"),
         number: 4,
-        altered_table: "leases",
-        new_column: "record",
+        proof: Proof::Column { table: "leases", name: "record" },
     },
     Addition {
         file: include_str!("../../migrations/0005_quorate_services.sql"),
         number: 5,
-        altered_table: "limits",
-        new_column: "tolerance",
+        proof: Proof::OutboxTrigger,
     },
 ];
 
-/// Checks for a column rather than a new table. Restoring an older dump replaces the old tables,
-/// but leaves the new ones in place.
-const IS_APPLIED: &str = "
+const HAS_TRIGGER: &str = "
+    select exists (select from pg_trigger join pg_proc p on p.oid = tgfoid
+        where tgrelid = to_regclass($1 || '.outbox') and tgname = 'order_by_commit'
+            and format('search_path=%I, pg_temp', $2::text) = any(proconfig))";
+
+const HAS_COLUMN: &str = "
     select exists (select from pg_attribute
         where attrelid = to_regclass($1 || '.' || $2) and attname = $3)";
 

@@ -15,8 +15,8 @@ pub struct Event {
     /// The sequence number of the event in its schema. A redelivered event keeps its position, so
     /// consumers can deduplicate by storing the greatest position of each ordered stream.
     ///
-    /// Positions count from 1. After a failover or a restore, they jump to a number of about 51
-    /// bits. Events that are set aside leave gaps, too.
+    /// Positions have about 51 bits. They rise by one, but jump when a relay takes over or the
+    /// server restarts. Events that are set aside leave gaps, too.
     pub position: u64,
     /// A unique id within the schema. Unlike the position, it survives renumbering after a
     /// failover, a restore or being set aside.

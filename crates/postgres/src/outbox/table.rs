@@ -9,7 +9,7 @@ use sqlx::Row as _;
 use sqlx::postgres::PgRow;
 
 use super::event::Delivery;
-use super::lineage::Lineage;
+use super::lineage::{Counter, Locked};
 use super::{Config, Event};
 use crate::config::seconds;
 use crate::events::event;
@@ -21,7 +21,8 @@ use crate::worker::random_number;
 /// The tables of the outbox, as one relay sees them.
 pub(super) struct Table {
     link: Link,
-    lineage: Lineage,
+    /// The counter after this relay's last numbering.
+    counter: Option<Counter>,
     pub(super) config: Config,
     /// The random id under which this relay holds the lease.
     pub(super) owner: i64,
@@ -68,9 +69,7 @@ impl Table {
         let mut tx = link.begin().await?;
         register(&mut tx, &config.name).await?;
         tx.commit().await?;
-
-        let lineage = Lineage::probe(&mut link).await?;
-        Ok(Self { link, lineage, config, owner: random_number() })
+        Ok(Self { link, counter: None, config, owner: random_number() })
     }
 
     /// Stores `receipt`, takes or renews the lease, and numbers a batch. Returns `None` if another
@@ -79,40 +78,33 @@ impl Table {
         &mut self,
         receipt: Option<&Receipt>,
     ) -> sqlx::Result<Option<Cursor>> {
-        let Self { link, lineage, config, owner } = self;
+        let Self { link, counter: known, config, owner } = self;
         let mut tx = link.begin().await?;
         let database = tx.database;
         confirm(&mut tx, &config.name, *owner, receipt).await?;
-        let cursor = take_lease(&mut tx, &config.name, *owner).await?;
-
-        if cursor.is_none() {
+        let Some(cursor) = take_lease(&mut tx, &config.name, *owner).await? else {
             // An operator may have deleted the row of a relay that still runs.
             register(&mut tx, &config.name).await?;
-
-            // A standby normally stops here. But the lease holder may have missed a failover. A
-            // standby therefore goes on to check for lost positions in its first round, and
-            // whenever it sees the counter go backward.
-            let last = tx.query_scalar(LAST_POSITION).fetch_one(tx.connection()).await?;
-            if lineage.numbered.is_some_and(|numbered| numbered <= last) {
-                lineage.numbered = Some(last);
-                tx.commit().await?;
-                return Ok(None);
-            }
-        }
+            tx.commit().await?;
+            // Other relays may number events that a restore then loses, without this one knowing.
+            *known = None;
+            return Ok(None);
+        };
 
         // Lock in a separate statement, so that the snapshots of the following statements include
         // everything that the previous holder of the lock committed.
-        let last: i64 = tx.query_scalar(LOCK_NUMBERING).fetch_one(tx.connection()).await?;
-        let start = lineage.continue_after(&mut tx, last).await?;
+        let Locked { mut counter, jumps_from } = Counter::lock(&mut tx, known.as_ref()).await?;
+        let start = counter.last_position;
         let numbered = assign_positions(&mut tx, config, start).await?;
         tx.commit().await?;
 
-        lineage.numbered = Some(numbered);
-        if start > last {
+        counter.last_position = numbered;
+        *known = Some(counter);
+        if let Some(last) = jumps_from {
             database.meter().add(Count::PositionJumps, 1);
-            event!(warn, "positions jump after a failover or a restore", from = last, to = start);
+            event!(warn, "positions jump after a restart or a restore", from = last, to = start);
         }
-        Ok(cursor.map(|cursor| Cursor { numbered, ..cursor }))
+        Ok(Some(Cursor { numbered, ..cursor }))
     }
 
     /// Returns the batch after the position `sent`. Holds no row lock while payloads are loaded.
@@ -298,9 +290,6 @@ const RELEASE: &str = "
             when $4 is null then failures when $4 = failed_position then failures + 1 else 1
         end
     where name = $1 and owner = $2";
-
-const LAST_POSITION: &str = "select last_position from {schema}.numbering";
-const LOCK_NUMBERING: &str = "select last_position from {schema}.numbering for update";
 
 /// Moves set-aside events back to `events` at an operator's request, unless their relay is gone.
 ///

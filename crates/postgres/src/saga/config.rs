@@ -114,7 +114,7 @@ impl Default for Config {
 quorate_core::serde_settings! {
     Config,
     defaults: Self::new([]),
-    check: |config: &Self| config.rules(crate::Config::default().max_payload_bytes),
+    check: |config: &Self| config.rules(crate::config::PAYLOAD_BYTES_DEFAULT),
     readable {
         min_pause: Duration,
         max_pause: Duration,

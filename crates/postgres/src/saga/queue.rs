@@ -46,10 +46,10 @@ pub(super) struct Loaded {
     /// The time since it was submitted.
     pub(super) age: Duration,
     pub(super) inbox: Inbox,
-    /// Whether it comes from a dump, and has not been parked for that. See `restored.rs`.
+    /// Whether it comes from a backup, and has not been parked for that. See `restored.rs`.
     pub(super) is_restored: bool,
-    /// Whether the row of `lineage` is missing, without which `is_restored` says nothing.
-    pub(super) lacks_lineage: bool,
+    /// Whether the row of `lineage` is up to date. Otherwise `is_restored` says nothing.
+    pub(super) is_lineage_current: bool,
     pub(super) saga: Result<Saga, RestoreError>,
 }
 
@@ -132,7 +132,7 @@ pub(super) async fn load(
             age: Duration::try_from_secs_f64(age.unwrap_or_default()).unwrap_or_default(),
             inbox: Inbox::from_row(&row)?,
             is_restored: row.try_get("is_restored")?,
-            lacks_lineage: row.try_get("lacks_lineage")?,
+            is_lineage_current: row.try_get("is_lineage_current")?,
             saga,
         };
         sagas.insert(id, loaded);
@@ -249,12 +249,14 @@ const CLAIM: &str = "
 const LOAD: &str = "
     select id::text, owner, token, definition, encoded_attempts, input, age, salt,
         date_part('epoch', statement_timestamp()) as wall, signal_count,
-        exists (select from {schema}.lineage l
-            where l.xmin::text::bigint <> written_by % 4294967296
-                or submitted_at < began_at
+        exists (select from {schema}.lineage
+            where submitted_at < began_at
                 and token < (extract(epoch from began_at) * 1000000)::bigint
         ) as is_restored,
-        not exists (select from {schema}.lineage) as lacks_lineage,
+        exists (select from {schema}.lineage l
+            where l.xmin::text::bigint = written_by % 4294967296
+                and server_started_at = pg_postmaster_start_time()
+        ) as is_lineage_current,
         coalesce(c.changes, '{}') as changes,
         c.count = change_count and coalesce(c.last + 1, 0) = change_count as is_complete
     from {schema}.saga_queue q left join lateral (

@@ -1,11 +1,11 @@
 //! The background task that runs the sagas of one replica.
 //!
-//! The task works in rounds. Each round has up to four transactions, which:
+//! The task works in rounds. Each round has up to five transactions, which:
 //!
 //! - write the sagas that have changed, and claim new ones (`runner/write.rs`);
 //! - load the claimed sagas, and poll the outcomes that callers are waiting for;
 //! - execute one operator command;
-//! - look for sagas whose definition no replica has.
+//! - look for sagas that are restored, or whose definition no replica has.
 //!
 //! After an error, the next round retries the work. If the result of a `COMMIT` was lost, the
 //! stored fencing tokens and history lengths show whether it took effect.
@@ -26,7 +26,7 @@ use tokio::time::{sleep, timeout, timeout_at};
 use super::attempt::Attempt;
 use super::held::Held;
 use super::queue::{self, BATCH_BYTES_MAX, Claim};
-use super::waiters::{Caller, Waiters};
+use super::waiters::{self, Caller, Waiters};
 use super::{Context, SagaId, operator, orphans, restored, signals};
 use crate::Error;
 use crate::events::event;
@@ -69,9 +69,9 @@ pub(super) struct Runner {
     /// The current polling interval, which grows while there is nothing to claim.
     claim_pause: Duration,
     next_command_poll: Instant,
-    next_orphan_search: Instant,
-    /// The problem to report if some sagas have a definition that no replica has.
-    orphans: Option<String>,
+    next_search: Instant,
+    /// The problem to report if some sagas are restored, or have a definition that no replica has.
+    stuck_sagas: Option<String>,
     waiters: Waiters,
     /// Whether the most recent attempt ended with an error, a panic or a timeout.
     is_failing: bool,
@@ -101,8 +101,8 @@ impl Runner {
             next_claim: Instant::default(),
             claim_pause: POLL_PAUSE_MIN,
             next_command_poll: Instant::default(),
-            next_orphan_search: Instant::default(),
-            orphans: None,
+            next_search: Instant::default(),
+            stuck_sagas: None,
             waiters: Waiters::default(),
             is_failing: false,
             runtime_probe: None,
@@ -132,7 +132,7 @@ impl Runner {
                 failures = failures.saturating_add(1);
                 self.postpone_large_writes();
             } else {
-                match self.claim_obstacle().or(self.orphans.as_deref()) {
+                match self.claim_obstacle().or(self.stuck_sagas.as_deref()) {
                     Some(obstacle) => database.report_problem(self.owner, "sagas", obstacle),
                     None => database.clear_problem(self.owner),
                 }
@@ -231,9 +231,11 @@ impl Runner {
             }
         }
 
-        if self.now() >= self.next_orphan_search {
-            self.next_orphan_search = self.now() + ORPHAN_SEARCH_INTERVAL.min(self.lease);
-            self.orphans = database.with_timeout(orphans::mark(link, &context)).await?;
+        if self.now() >= self.next_search {
+            self.next_search = self.now() + SEARCH_INTERVAL.min(self.lease);
+            let restored = database.with_timeout(restored::search(link, &context)).await?;
+            let orphans = database.with_timeout(orphans::mark(link, &context)).await?;
+            self.stuck_sagas = restored.or(orphans);
         }
         Ok(())
     }
@@ -252,10 +254,13 @@ impl Runner {
         }
         // Some of the awaited sagas may have just been loaded, and no longer need polling.
         awaited.retain(|id| self.needs_poll(*id));
-        if !awaited.is_empty() {
-            self.waiters.poll(&mut tx, &awaited).await?;
+        let outcomes = waiters::poll(&mut tx, &awaited).await?;
+        tx.commit().await?;
+
+        for (id, outcome) in outcomes {
+            self.waiters.answer(id, outcome.as_ref());
         }
-        tx.commit().await
+        Ok(())
     }
 
     /// Loads a batch of the claimed sagas.
@@ -267,12 +272,14 @@ impl Runner {
         let mut rows = queue::load(tx, &ids, &self.context.rules, self.now()).await?;
         let read_at = self.now();
 
-        if rows.values().any(|row| row.lacks_lineage) {
+        let catalog = self.context.database.catalog();
+        if rows.values().any(|row| !row.is_lineage_current) {
             // The claims stay queued, so the next round loads them again.
-            return restored::recreate_lineage(tx).await;
+            self.claims.extend(oversized);
+            return restored::seed_and_check(catalog, tx.connection()).await;
         }
         if rows.values().any(|row| row.is_restored) {
-            restored::park(tx).await?;
+            restored::park(catalog, tx.connection()).await?;
             rows.retain(|_, row| !row.is_restored);
         }
 
@@ -402,8 +409,8 @@ impl Runner {
 /// How often the view `open_sagas` is polled for operator commands.
 const COMMAND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often to look for sagas whose definition no replica has.
-const ORPHAN_SEARCH_INTERVAL: Duration = Duration::from_secs(5);
+/// How often to look for sagas that are restored, or whose definition no replica has.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The longest time that a round waits for running turns.
 const TURN_PAUSE_MAX: Duration = Duration::from_millis(2);

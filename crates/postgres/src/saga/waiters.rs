@@ -56,23 +56,6 @@ impl Waiters {
         awaited
     }
 
-    /// Answers the callers of the sagas among `ids` that are finished, parked or unknown.
-    pub(super) async fn poll(&mut self, tx: &mut Session<'_>, ids: &[SagaId]) -> sqlx::Result<()> {
-        let query = tx.query(OUTCOMES).bind(decimals(ids)).bind(bigint(BATCH_BYTES_MAX));
-        for row in query.fetch_all(tx.connection()).await? {
-            let output = Bytes::copy_from_slice(row.try_get("output")?);
-            let outcome = match row.try_get("outcome")? {
-                "unknown" => None,
-                "done" => Some(Outcome::Done(output)),
-                "undone" => Some(Outcome::Undone(output)),
-                // Parked or abandoned.
-                _ => Some(Outcome::Parked),
-            };
-            self.answer(id_of(&row)?, outcome.as_ref());
-        }
-        Ok(())
-    }
-
     /// Answers the callers of `id`. `None` stands for an unknown saga.
     pub(super) fn answer(&mut self, id: SagaId, outcome: Option<&Outcome>) {
         let Some(waiting) = self.waiting.remove(&id) else { return };
@@ -127,6 +110,37 @@ impl Waiters {
     }
 }
 
+/// Returns the sagas among `ids` that are finished, parked or unknown (`None`). Commit `tx` before
+/// you pass them on.
+pub(super) async fn poll(
+    tx: &mut Session<'_>,
+    ids: &[SagaId],
+) -> sqlx::Result<BTreeMap<SagaId, Option<Outcome>>> {
+    let mut outcomes = BTreeMap::new();
+    if ids.is_empty() {
+        return Ok(outcomes);
+    }
+
+    let query = tx.query(OUTCOMES).bind(decimals(ids)).bind(bigint(BATCH_BYTES_MAX));
+    for row in query.fetch_all(tx.connection()).await? {
+        let output = Bytes::copy_from_slice(row.try_get("output")?);
+        let outcome = match row.try_get("outcome")? {
+            "unknown" => None,
+            "done" => Some(Outcome::Done(output)),
+            "undone" => Some(Outcome::Undone(output)),
+            // Parked or abandoned.
+            _ => Some(Outcome::Parked),
+        };
+        outcomes.insert(id_of(&row)?, outcome);
+    }
+
+    if !outcomes.is_empty() {
+        let found = Vec::from_iter(outcomes.keys().copied());
+        tx.query(AWAIT_STANDBY).bind(decimals(&found)).execute(tx.connection()).await?;
+    }
+    Ok(outcomes)
+}
+
 /// The range of the pause between two polls of a saga.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -149,3 +163,10 @@ const OUTCOMES: &str = "
         from states where outcome is not null
     ) sized
     where total - octet_length(output) < $2";
+
+/// An outcome is visible before the synchronous standby has it, if the wait of its commit was
+/// ended. A row lock counts as a write, so our commit waits for the standby.
+const AWAIT_STANDBY: &str = "
+    select from {schema}.sagas
+    where id = any($1::numeric[]) and current_setting('synchronous_standby_names') <> ''
+    for key share";

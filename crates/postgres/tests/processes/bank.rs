@@ -41,7 +41,7 @@ async fn submit(database: &Database, sagas: &Sagas, id: i64) -> Result<bool, Err
     if id >= sqlx::query_scalar("select sagas from demand").fetch_one(&mut *tx).await? {
         return Ok(false);
     }
-    let call = Call::new(id.to_string(), "");
+    let call = Call::new("ada", id.to_string(), "");
     let guarded = database.guard(&mut tx, &call, async |tx| {
         sqlx::query("insert into transfers values ($1)").bind(id).execute(&mut **tx).await?;
         sagas.submit(tx, SagaId(id.try_into().unwrap()), "transfer", "").await.map(|()| done(""))

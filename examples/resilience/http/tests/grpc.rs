@@ -68,6 +68,23 @@ async fn a_bidirectional_stream_is_not_held_back_and_its_trailers_count() -> Res
     Ok(())
 }
 
+#[tokio::test]
+async fn the_timeout_of_a_server_opens_the_breaker() -> Result<()> {
+    let incoming = TcpIncoming::bind("127.0.0.1:0".parse()?)?;
+    let endpoint = Channel::from_shared(format!("http://{}", incoming.local_addr()?))?;
+    let hang = service_fn(|_| std::future::pending::<Result<http::Response<Body>, Infallible>>());
+    let server = Server::builder().timeout(std::time::Duration::from_millis(30));
+    tokio::spawn(server.serve_with_incoming(hang, incoming));
+
+    let breaker = Breaker::new(2, HOUR);
+    let layers = (RetryLayer::default().map_body(Body::new), BreakerLayer::new(breaker));
+    let client = Grpc::new(layers.layer(endpoint.connect().await?));
+    for code in [Code::Cancelled, Code::Cancelled, Code::Unavailable] {
+        assert_eq!(unary(client.clone(), "hello").await.unwrap_err().code(), code);
+    }
+    Ok(())
+}
+
 type Client = Grpc<RetryService<BreakerService<Channel>, Body>>;
 type Codec = ProstCodec<String, String>;
 

@@ -3,8 +3,10 @@
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-use redis::aio::{ConnectionLike, MultiplexedConnection};
+use quorate_core::Bytes;
+use redis::aio::ConnectionLike;
 use redis::{AsyncConnectionConfig, Client, ErrorKind, RedisError, RedisResult, Script};
+use sha2::{Digest as _, Sha256};
 
 use super::store::BoxFuture;
 use super::{Grant, Request, Store, StoreError};
@@ -13,15 +15,20 @@ use crate::sync::Mutex;
 
 /// A [`Store`] in Valkey, or in Redis 5 or newer. It needs tokio. Clones share one connection.
 ///
+/// The store connects at its first request and after each failure, so a program can start while the
+/// server is down, and follows a failover.
+///
 /// A request is one `EVALSHA`. The script is loaded again if the server has lost it. The user needs
 /// the ACL `~quorate:limit:* +evalsha +script|load +time +mget +set`.
 ///
 /// # Format
 ///
-/// The key of a bucket is `quorate:limit:1:INTERVAL:BURST:NAME_LENGTH:NAME:KEY`, where 1 is the
-/// version. Its value has the fields of [`Bucket`](super::Bucket) in decimal, with spaces between
-/// them. A missing tolerance counts as 0. The key expires a second after the bucket is full.
-/// Keys are stored as they are, so pass a hash of a secret one.
+/// The key of a bucket is `quorate:limit:2:` and the SHA-256 of [`Request::key`] in hexadecimal.
+/// Its value has the fields of [`Bucket`](super::Bucket) in decimal, with spaces between them. A
+/// missing tolerance counts as 0. The key expires a second after the bucket is full.
+///
+/// Version 1 has the key in the clear, after `quorate:limit:1:`. A missing bucket that takes more
+/// than a minute to refill is looked up there, which costs two more requests.
 ///
 /// # Examples
 ///
@@ -37,21 +44,20 @@ use crate::sync::Mutex;
 /// ```
 #[doc(alias = "valkey")]
 #[derive(Clone)]
-pub struct RedisStore {
-    source: Source,
+pub struct RedisStore(Arc<Link>);
+
+/// A connection that is opened on demand.
+struct Link {
+    connect: Box<dyn Fn() -> BoxFuture<'static, RedisResult<Connection>> + Send + Sync>,
+    connection: Mutex<Option<Connection>>,
+    connecting: Flight<(), Result<Connection, StoreError>>,
 }
 
-#[derive(Clone)]
-enum Source {
-    Url(Arc<Link>),
-    Connection(Arc<RunScript>),
-}
-
-type RunScript = dyn Fn(&Request) -> BoxFuture<'_, RedisResult<Grant>> + Send + Sync;
+/// Sends a request on a connection of any type.
+type Connection = Arc<dyn Fn(&Request) -> BoxFuture<'_, RedisResult<Grant>> + Send + Sync>;
 
 impl RedisStore {
-    /// Makes a store for a URL such as `redis://user:password@host:6379/0`. It connects at its
-    /// first request and after each failure, so a program can start while the server is down.
+    /// Makes a store for a URL such as `redis://user:password@host:6379/0`.
     ///
     /// For `rediss://`, turn on a TLS feature of the crate `redis`, such as `tokio-rustls-comp`.
     ///
@@ -65,32 +71,61 @@ impl RedisStore {
                      needs a TLS feature of the crate redis"
                 .into(),
         })?;
-        let link = Link { client, connection: Mutex::new(None), connecting: Flight::default() };
-        Ok(Self { source: Source::Url(Arc::new(link)) })
+
+        Ok(Self::new(move || {
+            let client = client.clone();
+            // The defaults of the client would cut the timeout of the limiter short.
+            let config = AsyncConnectionConfig::new()
+                .set_connection_timeout(None)
+                .set_response_timeout(None);
+            async move { client.get_multiplexed_async_connection_with_config(&config).await }
+        }))
     }
 
-    /// Makes a store on a connection of yours. Pass one that reconnects by itself, such as that
-    /// of the feature `connection-manager` of `redis`.
+    /// Makes a store that calls `connect` for each new connection, such as one to a cluster, or to
+    /// the primary that a sentinel names. Do not return a clone of an earlier connection, because
+    /// its server may have become a replica.
     #[must_use]
-    pub fn new(connection: impl ConnectionLike + Clone + Send + Sync + 'static) -> Self {
-        let run: Arc<RunScript> =
-            Arc::new(move |request| Box::pin(run_script(connection.clone(), request)));
-        Self { source: Source::Connection(run) }
+    pub fn new<F, C>(connect: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = RedisResult<C>> + Send + 'static,
+        C: ConnectionLike + Clone + Send + Sync + 'static,
+    {
+        let connect = move || -> BoxFuture<'static, RedisResult<Connection>> {
+            let connecting = connect();
+            Box::pin(async { Ok(erase(connecting.await?)) })
+        };
+        let connection = Mutex::new(None);
+        Self(Arc::new(Link {
+            connect: Box::new(connect),
+            connection,
+            connecting: Flight::default(),
+        }))
     }
 }
 
 impl Store for RedisStore {
     async fn take(&self, request: &Request) -> Result<Grant, StoreError> {
-        match &self.source {
-            Source::Url(link) => link.take(request).await,
-            Source::Connection(run) => run(request).await.map_err(explain),
+        let link = &*self.0;
+        let kept = link.connection.lock().clone();
+        if let Some(send) = kept {
+            match send(request).await {
+                // Servers close idle connections, and a former primary becomes a replica. Neither
+                // is an outage if a new connection works.
+                Err(error) if error.is_connection_dropped() || is_from_replica(&error) => {}
+                answer => return answer.map_err(explain),
+            }
         }
+
+        let send = match link.connecting.run((), || link.reconnect()).await {
+            Ok(connected) => connected?,
+            Err(panicked) => return Err(StoreError::Unavailable { reason: panicked.to_string() }),
+        };
+        send(request).await.map_err(explain)
     }
 
     fn reset(&self) {
-        if let Source::Url(link) = &self.source {
-            link.replace(None);
-        }
+        self.0.replace(None);
     }
 }
 
@@ -100,87 +135,103 @@ impl fmt::Debug for RedisStore {
     }
 }
 
-/// A connection that is opened on demand.
-struct Link {
-    client: Client,
-    connection: Mutex<Option<MultiplexedConnection>>,
-    connecting: Flight<(), Result<MultiplexedConnection, StoreError>>,
-}
-
 impl Link {
-    async fn take(&self, request: &Request) -> Result<Grant, StoreError> {
-        let kept = self.connection.lock().clone();
-        if let Some(connection) = kept {
-            match run_script(connection, request).await {
-                // Servers close idle connections. That is no outage if a new one works.
-                Err(error) if error.is_connection_dropped() => {}
-                answer => return answer.map_err(explain),
-            }
-        }
-
-        let connection = match self.connecting.run((), || self.connect()).await {
-            Ok(connected) => connected?,
-            Err(panicked) => return Err(StoreError::Unavailable { reason: panicked.to_string() }),
-        };
-        run_script(connection, request).await.map_err(explain)
-    }
-
-    async fn connect(&self) -> Result<MultiplexedConnection, StoreError> {
-        // The defaults of the client would cut the timeout of the limiter short.
-        let config =
-            AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-        let connected = self.client.get_multiplexed_async_connection_with_config(&config).await;
-
-        let connection = connected.map_err(explain)?;
-        self.replace(Some(connection.clone()));
+    async fn reconnect(&self) -> Result<Connection, StoreError> {
+        let connection = (self.connect)().await.map_err(explain)?;
+        self.replace(Some(Arc::clone(&connection)));
         Ok(connection)
     }
 
-    fn replace(&self, connection: Option<MultiplexedConnection>) {
+    fn replace(&self, connection: Option<Connection>) {
         // Dropping a connection wakes its task, so drop it after the lock is released.
         let former = std::mem::replace(&mut *self.connection.lock(), connection);
         drop(former);
     }
 }
 
+fn erase(connection: impl ConnectionLike + Clone + Send + Sync + 'static) -> Connection {
+    Arc::new(move |request| Box::pin(run_script(connection.clone(), request)))
+}
+
 async fn run_script(mut connection: impl ConnectionLike, request: &Request) -> RedisResult<Grant> {
-    let mut invocation = SCRIPT.key([KEY_PREFIX, &request.key].concat());
-    invocation.arg(request.cells).arg(request.interval).arg(request.tolerance);
-    let (cells, debt) = invocation.invoke_async(&mut connection).await?;
+    if request.cells == 0 {
+        // A ping tests this right too, which is needed only once the server has lost the script.
+        SCRIPT.load_async(&mut connection).await?;
+    }
+
+    let hash = Bytes::copy_from_slice(&Sha256::digest(&request.key));
+    let key = format!("quorate:limit:2:{hash:x}");
+    let invocation = || {
+        let mut invocation = SCRIPT.key(&key);
+        invocation.arg(request.cells).arg(request.interval).arg(request.tolerance);
+        invocation
+    };
+
+    // Without a further argument, the script answers nil for a missing bucket.
+    let mut former = Vec::new();
+    if request.tolerance > FORMER_TOLERANCE_MIN {
+        if let Some((cells, debt)) = invocation().invoke_async(&mut connection).await? {
+            return Ok(Grant { cells, debt });
+        }
+        let mut read = redis::cmd("MGET");
+        read.arg([b"quorate:limit:1:", &request.key[..]].concat());
+        let (stored,): (Option<Vec<u8>>,) = read.query_async(&mut connection).await?;
+        former = stored.unwrap_or_default();
+    }
+    let (cells, debt) = invocation().arg(former).invoke_async(&mut connection).await?;
     Ok(Grant { cells, debt })
 }
 
-/// Leaves out the text of the server, which may quote a password or a key.
-fn explain(error: RedisError) -> StoreError {
-    if error.is_io_error() {
-        return StoreError::Unavailable { reason: error.to_string() };
-    }
-    // A full server uses the same code as for an unknown command.
-    if error.detail().is_some_and(|detail| detail.contains("max number of clients")) {
-        return StoreError::Unavailable { reason: "the server has too many clients".into() };
-    }
+/// Before version 7, Redis wraps the error of a command in a script in one of its own.
+fn is_from_replica(error: &RedisError) -> bool {
+    matches!(error.code(), Some("READONLY" | "REDIRECT" | "MASTERDOWN"))
+        || error.detail().is_some_and(|detail| detail.contains("READONLY"))
+}
 
-    let reason = match (error.kind(), error.code()) {
-        (ErrorKind::AuthenticationFailed, _) | (_, Some("NOAUTH" | "WRONGPASS")) => {
-            "the user or the password is wrong or missing"
-        }
-        (_, Some("NOPERM" | "ERR")) => {
-            "the server refuses a command: check the number of the database, and allow \
-             `~quorate:limit:* +evalsha +script|load +time +mget +set`"
-        }
-        (_, Some("MOVED")) => "the server is part of a cluster: pass a cluster connection",
-        (ErrorKind::InvalidClientConfig, _) => "the settings of the client are invalid",
+/// Leaves out the text of the server, which may quote a password or a key. All answers that are not
+/// listed may pass, such as `LOADING`, `BUSY`, `OOM`, `NOREPLICAS`, `TRYAGAIN` and `CLUSTERDOWN`.
+fn explain(error: RedisError) -> StoreError {
+    let unavailable = |reason: &str| StoreError::Unavailable { reason: reason.into() };
+    let misconfigured = |reason: &str| StoreError::Misconfigured { reason: reason.into() };
+    let has_text = |text: &&str| error.detail().is_some_and(|detail| detail.contains(text));
+
+    match (error.kind(), error.code()) {
+        _ if error.is_io_error() => unavailable(&error.to_string()),
+        _ if is_from_replica(&error) => unavailable("the server is a replica: name the primary"),
+        _ if has_text(&"max number of clients") => unavailable("the server has too many clients"),
         (ErrorKind::Parse | ErrorKind::UnexpectedReturnType, _) => {
-            "the server does not answer like Redis"
+            unavailable("the server does not answer like Redis")
         }
-        (_, code) => {
-            let reason = code.unwrap_or_else(|| error.category()).to_owned();
-            return StoreError::Unavailable { reason };
+
+        (ErrorKind::AuthenticationFailed, _) | (_, Some("NOAUTH" | "WRONGPASS")) => {
+            misconfigured("the user or the password is wrong or missing")
         }
-    };
-    StoreError::Misconfigured { reason: reason.into() }
+        (_, code) if code == Some("NOPERM") || REFUSALS.iter().any(has_text) => misconfigured(
+            "the server refuses a command: check the number of the database, and allow \
+             `~quorate:limit:* +evalsha +script|load +time +mget +set`",
+        ),
+        (_, Some("MOVED")) => {
+            misconfigured("the server is part of a cluster: pass a cluster connection")
+        }
+        (ErrorKind::InvalidClientConfig, _) => {
+            misconfigured("the settings of the client are invalid")
+        }
+
+        (_, code) => unavailable(code.unwrap_or_else(|| error.category())),
+    }
 }
 
 static SCRIPT: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("take.lua")));
 
-const KEY_PREFIX: &[u8] = b"quorate:limit:1:";
+/// The texts after the general code `ERR` that show a wrong setup.
+const REFUSALS: [&str; 6] = [
+    "unknown command",
+    "ACL failure",
+    "user executing the script can't",
+    "DB index is out of range",
+    "SELECT is not allowed",
+    "NOPERM",
+];
+
+/// One minute in ticks. A bucket of version 1 that refills faster is full soon after the upgrade.
+const FORMER_TOLERANCE_MIN: u64 = 12_000_000_000;

@@ -8,7 +8,9 @@ local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 
 -- MGET takes a value of another type as missing. An error would be an outage for all keys.
-local stored = redis.call('MGET', KEYS[1])[1] or ''
+local stored = redis.call('MGET', KEYS[1])[1] or ARGV[4]
+-- The caller then reads the bucket of version 1, and passes it as that argument.
+if not stored then return nil end
 local updated_at, old_debt, old_tolerance = string.match(stored, '^(%d+) (%d+) ?(%d*)$')
 local debt = 0
 if updated_at then

@@ -15,13 +15,13 @@ pub struct Pooler {
 }
 
 impl Pooler {
-    /// Starts the pooler. Returns `None` if it is not installed.
+    /// Starts a pooler that logs in as `user`. Returns `None` if it is not installed.
     #[must_use]
-    pub fn start(server: &Server) -> Option<Self> {
+    pub fn start(server: &Server, user: &str) -> Option<Self> {
         let program = find("pgbouncer", "pgbouncer", vec!["/usr/sbin".into()])?;
         let home = Home::new();
         let port = free_port();
-        let target = format!("host=127.0.0.1 port={} user=postgres", server.port());
+        let target = format!("host=127.0.0.1 port={} user={user}", server.port());
         let settings = format!("[databases]\n* = {target}\n{SETTINGS}\nlisten_port = {port}\n");
         fs::write(home.path().join("pgbouncer.ini"), settings).expect("the disk has room");
         let daemon = home.spawn(&program, &["pgbouncer.ini"], "process up", "KILL");

@@ -20,6 +20,10 @@ pub struct Server {
     port: u16,
 }
 
+/// The files of a server, from [`Server::base_backup`].
+#[derive(Debug)]
+pub struct BaseBackup(Home);
+
 impl Server {
     /// Starts a server without syncs, which survives its own crash but not that of the machine.
     #[must_use]
@@ -53,14 +57,57 @@ impl Server {
     /// of this server makes it synchronous, and `select pg_promote()` promotes it.
     #[must_use]
     pub fn standby(&self) -> Self {
-        let home = Home::new();
-        let url = self.url("postgres");
-        let mut command = home.command(&self.program("pg_basebackup"));
-        command.args(["--no-sync", "--checkpoint=fast", "--write-recovery-conf", "--pgdata=data"]);
-        succeed(command.args(["--dbname", &url]));
+        self.launch_copy(self.base_backup(), "standby.signal", &[&self.as_primary()])
+    }
 
-        let primary = format!("primary_conninfo = '{url}'");
-        Self::launch(home, self.initdb.clone(), &["fsync = off", &primary])
+    /// Copies the files of the running server.
+    #[must_use]
+    pub fn base_backup(&self) -> BaseBackup {
+        let home = Home::new();
+        let mut command = home.command(&self.program("pg_basebackup"));
+        command.args(["--no-sync", "--checkpoint=fast", "--pgdata=data"]);
+        succeed(command.args(["--dbname", &self.url("postgres")]));
+        BaseBackup(home)
+    }
+
+    /// Recovers `backup` to a restore point, and waits for the promotion. The new server reads the
+    /// WAL files of this one, or `streams` them as a standby.
+    #[must_use]
+    pub fn recover(&self, backup: BaseBackup, restore_point: &str, streams: bool) -> Self {
+        let wal = self.home.path().join("data/pg_wal");
+        let (signal, source) = if streams {
+            ("standby.signal", self.as_primary())
+        } else {
+            ("recovery.signal", format!("restore_command = 'cp {}/%f %p'", wal.display()))
+        };
+        let target = format!("recovery_target_name = '{restore_point}'");
+        // Without `hot_standby`, the server is ready only after its promotion.
+        let settings = [&source, &target, "recovery_target_action = promote", "hot_standby = off"];
+        self.launch_copy(backup, signal, &settings)
+    }
+
+    /// Starts a server on a copy of the files of this stopped one, as on a disk snapshot.
+    #[must_use]
+    pub fn snapshot(&self) -> Self {
+        let home = Home::new();
+        let files = self.home.path().join("data");
+        succeed(home.command(Path::new("cp")).arg("-a").arg(files).arg("data"));
+        Self::launch(home, self.initdb.clone(), &["fsync = off"])
+    }
+
+    /// Rewrites the tables of `schema` with `pg_repack`. Returns `None` if that is not installed.
+    #[must_use]
+    pub fn repack(&self, database: &str, schema: &str) -> Option<()> {
+        let directory = self.initdb.parent()?.to_owned();
+        let program = find("pg_repack", "postgresql-VERSION-repack", vec![directory])?;
+        let url = self.url(database);
+        let mut psql = self.home.command(&self.program("psql"));
+        succeed(psql.args(["--no-psqlrc", "--command=create extension pg_repack", &url]));
+
+        let mut repack = self.home.command(&program);
+        repack.args(["--host=127.0.0.1", "--username=postgres", "--schema", schema]);
+        succeed(repack.args(["--port", &self.port.to_string(), database]));
+        Some(())
     }
 
     /// Writes `database` to a file with `pg_dump` and these `options`, and returns its path. The
@@ -106,6 +153,15 @@ impl Server {
         )));
     }
 
+    /// Restarts the server with only these lines in `postgresql.conf`.
+    pub fn restart_with(&self, settings: &[&str]) {
+        self.shut_down();
+        let settings = format!("port = {}\n{SETTINGS}\n{}\n", self.port, settings.join("\n"));
+        fs::write(self.home.path().join("data/postgresql.auto.conf"), settings)
+            .expect("the file exists");
+        self.resume();
+    }
+
     /// Returns the port of the server.
     #[must_use]
     pub const fn port(&self) -> u16 {
@@ -124,14 +180,19 @@ impl Server {
         self.initdb.with_file_name(name)
     }
 
-    fn launch(home: Home, initdb: PathBuf, settings: &[&str]) -> Self {
-        let port = free_port();
-        let settings = format!("port = {port}\n{SETTINGS}\n{}\n", settings.join("\n"));
-        fs::write(home.path().join("data/postgresql.auto.conf"), settings)
-            .expect("the file exists");
+    fn as_primary(&self) -> String {
+        format!("primary_conninfo = '{}'", self.url("postgres"))
+    }
 
-        let server = Self { daemon: Mutex::new(None), home, initdb, port };
-        server.resume();
+    fn launch_copy(&self, backup: BaseBackup, signal: &str, settings: &[&str]) -> Self {
+        let BaseBackup(home) = backup;
+        fs::write(home.path().join("data").join(signal), "").expect("the disk has room");
+        Self::launch(home, self.initdb.clone(), &[&["fsync = off"], settings].concat())
+    }
+
+    fn launch(home: Home, initdb: PathBuf, settings: &[&str]) -> Self {
+        let server = Self { daemon: Mutex::new(None), home, initdb, port: free_port() };
+        server.restart_with(settings);
         server
     }
 

@@ -7,12 +7,14 @@ use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::Duration;
 
-use super::{Server, url_at};
+use super::Server;
 
 /// Passes one request on each connection, with the fault that a plan chooses.
 pub struct Relay {
     plan: Option<Arc<Plan>>,
     port: u16,
+    /// The query of the server's URLs, with the endpoint of this relay.
+    query: String,
 }
 
 /// The fate of one request.
@@ -23,6 +25,13 @@ pub enum Fault {
     None,
     /// The relay answers with this status, and the server gets nothing.
     Refuse(u16),
+    /// Like `Refuse`, with a body.
+    Answer {
+        /// The HTTP status.
+        status: u16,
+        /// The text of a proxy, or the XML of a store.
+        body: &'static str,
+    },
     /// The server carries the request out, and the relay answers with this status.
     ReplaceAnswer(u16),
     /// The server carries the request out, and the connection closes.
@@ -35,6 +44,8 @@ pub enum Fault {
     Trickle(Duration),
     /// A failed condition is reported as a success, as by a server that ignores conditions.
     HideFailedCondition,
+    /// The answer `NoSuchKey` becomes `AccessDenied`, as for a key without the right to list.
+    DenyMissingKey,
 }
 
 type Plan = Mutex<Box<dyn FnMut(&str) -> Fault + Send>>;
@@ -55,7 +66,10 @@ impl Relay {
                 thread::spawn(move || pass(&client, server_port, &plan));
             }
         });
-        Self { plan: Some(plan), port }
+
+        let url = server.url("*").replace(&server.endpoint(), &format!("http://127.0.0.1:{port}"));
+        let (_, query) = url.split_once('?').expect("the URL has the endpoint");
+        Self { plan: Some(plan), port, query: query.to_owned() }
     }
 
     /// Sets the function that gets the head of each request, and chooses its fault.
@@ -64,10 +78,16 @@ impl Relay {
         *plan.lock().expect("no plan panics") = Box::new(choose);
     }
 
+    /// Like [`Server::endpoint`], of this relay.
+    #[must_use]
+    pub fn endpoint(&self) -> String {
+        format!("http://127.0.0.1:{}", self.port)
+    }
+
     /// Like [`Server::url`], through this relay.
     #[must_use]
     pub fn url(&self, prefix: &str) -> String {
-        url_at(self.port, prefix)
+        format!("s3://{}/{prefix}?{}", super::BUCKET, self.query)
     }
 }
 
@@ -100,14 +120,15 @@ fn pass(mut client: &TcpStream, server_port: u16, plan: &Weak<Plan>) -> io::Resu
     let choose = |plan: Arc<Plan>| plan.lock().expect("no plan panics")(&head);
     let Some(fault) = plan.upgrade().map(choose) else { return Ok(()) };
     match fault {
-        Fault::Refuse(status) => return client.write_all(&empty_answer(status)),
+        Fault::Refuse(status) => return client.write_all(&answer_of(status, "")),
+        Fault::Answer { status, body } => return client.write_all(&answer_of(status, body)),
         Fault::DelayRequest(delay) => thread::sleep(delay),
         _ => {}
     }
 
     let mut answer = ask(server_port, &head, &body)?;
     match fault {
-        Fault::ReplaceAnswer(status) => answer = empty_answer(status),
+        Fault::ReplaceAnswer(status) => answer = answer_of(status, ""),
         Fault::LoseAnswer => answer.clear(),
         Fault::DelayAnswer(delay) => thread::sleep(delay),
         Fault::Trickle(pause) => {
@@ -117,7 +138,10 @@ fn pass(mut client: &TcpStream, server_port: u16, plan: &Weak<Plan>) -> io::Resu
             }
         }
         Fault::HideFailedCondition if answer.starts_with(b"HTTP/1.1 412") => {
-            answer = empty_answer(200);
+            answer = answer_of(200, "");
+        }
+        Fault::DenyMissingKey if String::from_utf8_lossy(&answer).contains("<Code>NoSuchKey") => {
+            answer = answer_of(403, "<Error><Code>AccessDenied</Code></Error>");
         }
         _ => {}
     }
@@ -134,7 +158,7 @@ fn ask(server_port: u16, head: &str, body: &[u8]) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-fn empty_answer(status: u16) -> Vec<u8> {
-    let headers = "etag: \"relay\"\r\ncontent-length: 0\r\nconnection: close";
-    format!("HTTP/1.1 {status} Relay\r\n{headers}\r\n\r\n").into_bytes()
+fn answer_of(status: u16, body: &str) -> Vec<u8> {
+    let headers = format!("etag: \"relay\"\r\ncontent-length: {}\r\nconnection: close", body.len());
+    format!("HTTP/1.1 {status} Relay\r\n{headers}\r\n\r\n{body}").into_bytes()
 }

@@ -1,6 +1,7 @@
 //! Builds a client for S3 from the environment and the query of a URL.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs};
 
@@ -13,8 +14,13 @@ use super::Retries;
 use crate::Error;
 use crate::bucket::explain::root_cause;
 
+/// Returns the store, and the settings of its HTTP client.
 #[expect(deprecated, reason = "ring lacks post-quantum keys, but builds without cmake")]
-pub(super) fn connect(bucket: &str, url: &Url, retries: Retries) -> Result<AmazonS3, Error> {
+pub(super) fn connect(
+    bucket: &str,
+    url: &Url,
+    retries: Retries,
+) -> Result<(AmazonS3, ClientOptions), Error> {
     if !bucket.bytes().all(is_name_byte) {
         return Err(Error::invalid("the name of a bucket has only letters, digits and `-._`"));
     }
@@ -22,17 +28,37 @@ pub(super) fn connect(bucket: &str, url: &Url, retries: Retries) -> Result<Amazo
     // reqwest takes the provider of the process. This fails if the program has chosen one.
     _ = rustls::crypto::ring::default_provider().install_default();
 
-    let mut builder = builder_with(retries, trusted_authorities()?);
+    let (retry, mut options) = retry_settings(retries, trusted_authorities()?);
+    let mut builder = AmazonS3Builder::new().with_retry(retry);
+    // Amazon demands a checksum in a bucket with Object Lock.
+    let mut checksum = "sha256".to_owned();
     for (key, value) in settings(url)? {
         // `object_store` panics at values that fit no URL or header.
         check(key, &value)?;
         if matches!(key, Key::Endpoint | Key::S3Endpoint) && value.starts_with("http://") {
-            builder = builder.with_allow_http(true);
+            options = options.with_allow_http(true);
         }
-        builder = builder.with_config(key, value);
+        match key {
+            Key::Client(key) => options = options.with_config(key, value),
+            Key::Checksum => checksum = value,
+            key => builder = builder.with_config(key, value),
+        }
     }
+    if checksum != "none" {
+        builder = builder.with_config(Key::Checksum, checksum);
+    }
+    builder = builder.with_bucket_name(bucket);
 
-    builder.with_bucket_name(bucket).build().map_err(|error| {
+    if builder.get_config_value(&Key::AccessKeyId).is_none() {
+        // All requests wait while one fetches the credentials of a role, so that needs a timeout.
+        let source = build(builder.clone(), options.clone().with_timeout(CREDENTIALS_TIMEOUT))?;
+        builder = builder.with_credentials(Arc::clone(source.credentials()));
+    }
+    Ok((build(builder, options.clone())?, options))
+}
+
+fn build(builder: AmazonS3Builder, options: ClientOptions) -> Result<AmazonS3, Error> {
+    builder.with_client_options(options).build().map_err(|error| {
         // A value that cannot be parsed is quoted, and may be a misplaced secret.
         let text = root_cause(&error);
         let unquoted = Vec::from_iter(text.split('"').step_by(2)).join("a value");
@@ -40,19 +66,18 @@ pub(super) fn connect(bucket: &str, url: &Url, retries: Retries) -> Result<Amazo
     })
 }
 
-fn builder_with(retries: Retries, options: ClientOptions) -> AmazonS3Builder {
-    let builder = AmazonS3Builder::new();
+fn retry_settings(retries: Retries, options: ClientOptions) -> (RetryConfig, ClientOptions) {
     match retries {
-        Retries::ByCores => builder
-            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-            .with_client_options(options.with_timeout_disabled()),
+        Retries::ByCores => {
+            let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+            (retry, options.with_timeout_disabled())
+        }
         Retries::ByObjectStore => {
             let init_backoff = Duration::from_millis(250);
             let backoff = BackoffConfig { init_backoff, ..BackoffConfig::default() };
             let retry_timeout = 2 * TRANSFER_TIMEOUT;
-            builder
-                .with_retry(RetryConfig { backoff, retry_timeout, ..RetryConfig::default() })
-                .with_client_options(options.with_timeout(TRANSFER_TIMEOUT))
+            let retry = RetryConfig { backoff, retry_timeout, ..RetryConfig::default() };
+            (retry, options.with_timeout(TRANSFER_TIMEOUT))
         }
     }
 }
@@ -142,3 +167,6 @@ fn is_name_byte(byte: u8) -> bool {
 
 /// The time for one part of a backup: 8 MiB at 70 KiB/s. The option `timeout` changes it.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// With the default ttl, a leader outlasts one request for credentials that gets no answer.
+const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(4);

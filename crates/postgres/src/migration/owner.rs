@@ -1,0 +1,130 @@
+//! Ties a schema to its service, so that services in one database do not share their rows.
+//!
+//! The table `services` lists the owners. A schema of release 0.1 has none, and only its user knows
+//! whose rows it has. The start therefore fails until the service adopts that schema, or states
+//! that it starts empty.
+
+use sqlx::{AssertSqlSafe, PgConnection};
+
+use super::{Catalog, quote};
+use crate::config::seconds;
+use crate::{Config, Error};
+
+/// A schema of this crate, as far as the role may read it.
+struct Schema {
+    name: String,
+    tables: Vec<String>,
+}
+
+impl Catalog {
+    /// Fails unless the service owns the schema, or may become an owner.
+    pub(super) async fn claim(
+        &self,
+        tx: &mut PgConnection,
+        config: &Config,
+        is_read_only: bool,
+    ) -> Result<(), Error> {
+        let owners: Vec<String> = sqlx::query_scalar(self.sql(OWNERS)).fetch_all(&mut *tx).await?;
+        if owners.contains(&config.service) {
+            return Ok(());
+        }
+
+        let mut is_taken = !owners.is_empty();
+        let mut others = Schema::list(tx).await?;
+        if let Some(own) = others.extract_if(.., |schema| schema.name == config.schema).next() {
+            is_taken = is_taken || own.has_data(tx).await?;
+        }
+
+        if is_taken && !config.adopts {
+            return Err(Error::NotAdopted { schema: config.schema.clone() });
+        }
+        if !is_taken && !config.starts_empty {
+            for other in others {
+                if other.may_be_of_any_service(tx).await? {
+                    return Err(Error::OtherSchema { schema: other.name });
+                }
+            }
+        }
+
+        if !is_read_only {
+            let insert = sqlx::query(self.sql(ADD_OWNER)).bind(&config.service).bind(is_taken);
+            insert.bind(seconds(config.key_retention)).execute(tx).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Schema {
+    async fn list(tx: &mut PgConnection) -> sqlx::Result<Vec<Self>> {
+        let rows: Vec<(String, Vec<String>)> = sqlx::query_as(SCHEMAS).fetch_all(tx).await?;
+        Ok(rows.into_iter().map(|(name, tables)| Self { name, tables }).collect())
+    }
+
+    /// An adopted schema counts too, because further services may have shared it.
+    async fn may_be_of_any_service(&self, tx: &mut PgConnection) -> Result<bool, Error> {
+        if self.has_row(tx, "services", "former_keys_until is not null").await? {
+            return Ok(true);
+        }
+        Ok(!self.has_row(tx, "services", "true").await? && self.has_data(tx).await?)
+    }
+
+    async fn has_data(&self, tx: &mut PgConnection) -> Result<bool, Error> {
+        for table in DATA_TABLES {
+            if self.has_row(tx, table, "true").await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn has_row(
+        &self,
+        tx: &mut PgConnection,
+        table: &'static str,
+        condition: &'static str,
+    ) -> Result<bool, Error> {
+        if !self.tables.iter().any(|readable| readable == table) {
+            return Ok(false);
+        }
+        let schema = quote(&self.name)?;
+        let query = format!("select exists (select from {schema}.{table} where {condition})");
+        Ok(sqlx::query_scalar(AssertSqlSafe(query)).fetch_one(tx).await?)
+    }
+}
+
+/// The tables whose rows a service would miss in a new schema.
+const DATA_TABLES: [&str; 9] = [
+    "sagas",
+    "outbox",
+    "keys",
+    "responses",
+    "events",
+    "set_aside_events",
+    "relays",
+    "leases",
+    "limits",
+];
+
+const OWNERS: &str = "select name from {schema}.services";
+
+/// A schema that the role may not read cannot have the rows of its service.
+const SCHEMAS: &str = "
+    select nspname::text, array_agg(relname::text)
+    from pg_class c join pg_namespace n on n.oid = relnamespace
+    where n.oid in (select relnamespace from pg_class where relname = 'quorate_version')
+        and relkind = 'r'
+        and has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select')
+    group by nspname order by nspname";
+
+/// The retention from now on covers replicas of 0.1 that still run.
+const ADD_OWNER: &str = "
+    insert into {schema}.services (name, former_keys_until)
+    values ($1, case when $2 then greatest(
+        (select max(expires_at) from {schema}.keys),
+        (select max(expires_at) from {schema}.responses),
+        statement_timestamp() + make_interval(secs => $3)
+    ) end)
+    on conflict (name) do nothing";
+
+pub(super) const HAS_FORMER_KEYS: &str = "
+    select exists (select from {schema}.services where former_keys_until > statement_timestamp())";
