@@ -7,7 +7,6 @@ mod table_cache;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -32,8 +31,6 @@ pub(crate) struct Node {
     pub(crate) transactions: Transactions,
     pub(crate) retention: Duration,
     pub(crate) tables: TableCache,
-    /// Whether release 0.1.1 has created the first table. Empty until a table is known.
-    pub(crate) is_upgraded: OnceLock<bool>,
     pub(crate) memory: Memory,
     pub(crate) buffers: Buffers,
     /// The channel on which each session hears that its statement is canceled.
@@ -58,7 +55,6 @@ impl Node {
             transactions: Transactions::new(shards.clone(), options),
             shards,
             tables: TableCache::default(),
-            is_upgraded: OnceLock::new(),
             memory: Memory::new(memory),
             buffers: Buffers::default(),
             sessions: Mutex::default(),

@@ -54,10 +54,7 @@ struct Session {
     wire: Wire,
     settings: Settings,
     user: Arc<str>,
-    /// The name of the database that the client has connected with.
     database: Arc<str>,
-    /// The database that this name stood for in the last transaction.
-    last_database: Arc<str>,
     /// The open transaction. Each statement runs in one.
     block: Option<Block>,
     /// A session mostly uses the same tables again, so their keys are read with each snapshot.
@@ -80,7 +77,6 @@ impl Session {
             settings: Settings::default(),
             user: "".into(),
             database: FIRST_DATABASE.into(),
-            last_database: FIRST_DATABASE.into(),
             block: None,
             last_definitions: Vec::new(),
             statements: Statements::new(&node.memory),

@@ -108,7 +108,7 @@ impl Running {
 /// Prints the first command when it would work.
 async fn greet(node: Arc<Node>, address: SocketAddr) -> Result<(), Failure> {
     wait_until_usable(&node).await?;
-    say(format_args!("try: psql -h {} -p {}", address.ip(), address.port()));
+    say(format_args!("try: psql -h {} -p {} -d postgres", address.ip(), address.port()));
     Ok(())
 }
 

@@ -322,7 +322,6 @@ mod tests {
     fn the_other_keys_keep_their_bytes() {
         assert_eq!(key::LAST_ID, [0]);
         assert_eq!(key::definition("postgres", "t"), "\x01t");
-        assert_eq!(key::SEPARATE_NAMES, [0, 0]);
         assert_eq!(key::database("dev"), "\0\x01dev");
         assert_eq!(key::definition("dev", "t"), "\0\x02dev\0t");
         assert_eq!(key::dropped(258), [2, 0, 0, 1, 2]);

@@ -21,10 +21,7 @@ use crate::table::{Index, Table, key, undefined_table};
 pub(crate) struct Transaction {
     pub(crate) node: Arc<Node>,
     keys: transactions::Transaction,
-    /// The name that the client has connected with.
-    requested_database: Arc<str>,
-    /// The database that this name stands for.
-    pub(crate) database: Arc<str>,
+    database: Arc<str>,
     /// Whether the client has chosen the snapshot.
     is_in_past: bool,
     pub(crate) has_writes: bool,
@@ -57,12 +54,10 @@ impl Transaction {
     }
 
     fn new(node: &Arc<Node>, keys: transactions::Transaction) -> Self {
-        let database: Arc<str> = key::FIRST_DATABASE.into();
         Self {
             node: Arc::clone(node),
             keys,
-            requested_database: Arc::clone(&database),
-            database,
+            database: key::FIRST_DATABASE.into(),
             is_in_past: false,
             has_writes: false,
             expires_at: Instant::now() + node.retention,
@@ -293,8 +288,8 @@ impl Transaction {
     /// Returns the keys of the definitions that this transaction has used.
     pub(crate) fn definition_keys(&self) -> Vec<Bytes> {
         let mut keys: Vec<_> = self.tables.keys().map(|name| self.definition_key(name)).collect();
-        if &*self.requested_database != key::FIRST_DATABASE {
-            keys.push(key::database(&self.requested_database));
+        if &*self.database != key::FIRST_DATABASE {
+            keys.push(key::database(&self.database));
         }
         keys
     }
@@ -354,11 +349,7 @@ async fn take_table_id(node: &Node) -> Result<u32> {
     loop {
         let last = match counter.get(key::LAST_ID).await? {
             Some(stored) => stored[..].try_into().map_err(|_| Error::corrupted("id"))?,
-            None => {
-                // The cluster has no table of release 0.1.1, which every name would have to reach.
-                counter.put(key::SEPARATE_NAMES, [])?;
-                [0; 4]
-            }
+            None => [0; 4],
         };
         let id = u32::from_be_bytes(last).checked_add(1);
         let id = id.ok_or_else(|| Code::LimitExceeded.error("all ids for tables are used up"))?;

@@ -83,7 +83,7 @@ async fn the_entries_of_dropped_indexes_are_removed() {
 }
 
 /// Starts one node, and returns the settings with which a test can open its directory.
-pub(crate) async fn start_with_config() -> (Cluster, Config) {
+async fn start_with_config() -> (Cluster, Config) {
     let ports = Ports::reserve(2).unwrap();
     let peers = [(NodeId(1), ports.addresses()[0].to_string())];
     let mut cluster = Cluster::found(PROGRAM, 0, &[]).unwrap();

@@ -1,20 +1,17 @@
 //! The tables of one database are out of reach for the others.
 
 use mini_sql::client::Connection;
-use quorate_redb::Redb;
-use quorate_shards::transactions::{Rows, Transactions, TransactionsConfig};
-use quorate_shards::{Layout, Shards};
 use quorate_systems::Cluster;
 
-use crate::collection::start_with_config;
-use crate::kit::{Session, connect, eventually, insist, start};
+use crate::kit::{Session, connect, eventually, start};
 
 #[tokio::test]
-async fn each_name_has_its_own_tables_in_a_new_cluster() {
+async fn each_database_has_its_own_tables() {
     let cluster = start(1, &[]).await;
     let mut first = connect(&cluster, 1).await;
-    first.run("CREATE DATABASE created").await;
-    let names = ["dev", "postgres", "created", "de"];
+    first.run("CREATE DATABASE dev").await;
+    first.run("CREATE DATABASE de").await;
+    let names = ["dev", "postgres", "de"];
     for name in names {
         let mut session = enter(&cluster, name).await;
         session.run("DROP TABLE IF EXISTS users; CREATE TABLE users (name text)").await;
@@ -47,10 +44,7 @@ async fn a_dropped_database_leaves_no_table() {
         first.run("DROP DATABASE dev").await;
         assert_eq!(session.error("COMMIT").await, "40001", "{unfinished}");
         assert_eq!(session.error("SELECT * FROM t").await, "3D000");
-
-        // A slow node lets the client in, and refuses its statements instead.
-        let open = async || Connection::open_database(cluster.address(1), "dev").await.err();
-        assert_eq!(eventually(open).await.code(), "3D000");
+        assert_eq!(refusal(&cluster, "dev").await, "3D000");
 
         first.run("CREATE DATABASE dev").await;
         assert_eq!(session.rows("SHOW TABLES").await, "");
@@ -58,35 +52,29 @@ async fn a_dropped_database_leaves_no_table() {
 }
 
 #[tokio::test]
-async fn only_names_that_were_never_created_reach_the_tables_of_an_upgraded_cluster() {
-    let cluster = upgraded("CREATE TABLE t (a int); INSERT INTO t VALUES (1)").await;
-    let [mut dev, mut test] = [enter(&cluster, "dev").await, enter(&cluster, "test").await];
-    assert_eq!(test.rows("SELECT * FROM t").await, "1");
-    assert_eq!(dev.error("DROP DATABASE test").await, "3D000");
+async fn a_database_that_was_never_created_is_refused() {
+    let cluster = start(1, &[]).await;
+    let mut first = connect(&cluster, 1).await;
+    assert_eq!(refusal(&cluster, "shop").await, "3D000");
 
-    // The open session follows its name.
-    dev.run("CREATE DATABASE test").await;
-    assert_eq!(test.error("SELECT * FROM t").await, "42P01");
-    test.run("DROP TABLE IF EXISTS t").await;
-    dev.run("DROP DATABASE test").await;
-    assert_eq!(test.error("DROP TABLE t").await, "3D000");
-    assert_eq!(dev.rows("SELECT * FROM t").await, "1");
+    first.run("CREATE DATABASE shop").await;
+    enter(&cluster, "shop").await.run("CREATE TABLE t (a int)").await;
+    for name in ["shpo", "Shop", "sho"] {
+        assert_eq!(refusal(&cluster, name).await, "3D000", "{name}");
+    }
 }
 
-/// Returns a cluster with the keys that release 0.1.1 would have written for `setup`.
-async fn upgraded(setup: &str) -> Cluster {
-    let (mut cluster, config) = start_with_config().await;
-    connect(&cluster, 1).await.run(setup).await;
-    cluster.stop(1);
-
-    let shards = Shards::<Rows>::start(config, Layout::ordered(), Redb::new()).await.unwrap();
-    let transactions = Transactions::new(shards.clone(), TransactionsConfig::default());
-    eventually(async || transactions.transact(async |it| it.delete([0, 0])).await.ok()).await;
-    shards.stop().await;
-
-    cluster.start(1, &[]).unwrap();
-    insist(cluster.address(1), "SHOW TABLES").await;
-    cluster
+/// Returns the code with which a connection to the database `name` fails.
+async fn refusal(cluster: &Cluster, name: &str) -> String {
+    // A slow node lets the client in, and refuses its statements instead.
+    let open = async || match Connection::open_database(cluster.address(1), name).await {
+        Ok(connection) => {
+            assert_eq!(Session(connection).error("CREATE TABLE t (a int)").await, "3D000");
+            None
+        }
+        Err(error) => Some(error.code().to_owned()),
+    };
+    eventually(open).await
 }
 
 async fn enter(cluster: &Cluster, name: &str) -> Session {

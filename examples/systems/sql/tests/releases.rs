@@ -81,9 +81,14 @@ impl Subject for Sql {
             let mut created = Connection::open_database(target.address, "created").await?;
             contents.extend(lines(&created.query("SHOW TABLES").await?));
         } else {
-            // Release 0.1.1 ignored the name of the database, so each name must reach its tables.
-            let mut other = Connection::open_database(target.address, "never_created").await?;
-            contents.extend(lines(&other.query(others).await?));
+            // Release 0.1.1 ignored the name of the database. Only `postgres` has its tables.
+            contents.extend(lines(&query(target, others).await?));
+            let unknown = async {
+                Connection::open_database(target.address, "unknown").await?.query(others).await
+            };
+            if !unknown.await.is_err_and(|error| error.code() == "3D000") {
+                return Err("an unknown database is not refused".into());
+            }
         }
         Ok(contents)
     }

@@ -102,7 +102,7 @@ async fn create_table(
         add_foreign_key(transaction, &mut table, reference).await?;
     }
 
-    transaction.pin_database().await?;
+    transaction.pin_database()?;
     transaction.create_table(table).await?;
     Ok(())
 }

@@ -95,7 +95,6 @@ impl Session {
         let transaction = self.block.take().and_then(|block| block.transaction);
         if let Some(transaction) = &transaction {
             self.last_definitions = transaction.definition_keys();
-            self.last_database = Arc::clone(&transaction.database);
         }
 
         let result = match transaction {

@@ -224,7 +224,7 @@ impl Session {
             && !is_join
             && !self.block().has_snapshot()
             && let Some(table) =
-                self.node.tables.guess(&key::definition(&self.last_database, &source.table))
+                self.node.tables.guess(&key::definition(&self.database, &source.table))
         {
             let job = plan_for(slice::from_ref(&table));
             self.block().likely_keys.extend(first_keys(&job));

@@ -3,8 +3,8 @@
 //! | key | value |
 //! |---|---|
 //! | `0` | the last id of a table |
-//! | `0`, `0` | nothing; absent if release 0.1.1 has created the first table |
-//! | `0`, `1`, database | one byte: 1 if the database exists, 2 if it was dropped |
+//! | `0`, `0` | nothing; release 0.1.2 wrote this key, and no code reads it |
+//! | `0`, `1`, database | one byte: 1 if the database exists, 2 if release 0.1.2 has dropped it |
 //! | `0`, `2`, database, `0`, name | the definition of a table in that database |
 //! | `0`, `3`, database, `0`, name | the name of the table that has this index |
 //! | `1`, name | the definition of a table in the database `postgres` |
@@ -268,7 +268,6 @@ pub(crate) const FIRST_DATABASE: &str = "postgres";
 
 // The catalog sorts before all rows, so that the range of the clock can read it with a snapshot.
 pub(crate) const LAST_ID: &[u8] = &[0];
-pub(crate) const SEPARATE_NAMES: &[u8] = &[0, 0];
 pub(crate) const DATABASES: &[u8] = &[0, 1];
 pub(crate) const LATER_DEFINITIONS: &[u8] = &[0, 2];
 const INDEX_NAMES: &[u8] = &[0, 3];
