@@ -276,10 +276,17 @@ impl Replica {
                 State::Forked(fork) => Some(fork),
                 _ => None,
             },
-            held_backups: match &self.state {
-                State::Leading(leading) => leading.held_backups,
-                _ => 0,
-            },
+            held_backups: self.held_backups().len(),
+        }
+    }
+
+    /// Returns the backups that [`Status::held_backups`] counts. The roles list them as in sync,
+    /// although they confirm no new entries. Only the primary knows them.
+    #[must_use]
+    pub fn held_backups(&self) -> &[NodeId] {
+        match &self.state {
+            State::Leading(leading) => &leading.held_backups,
+            _ => &[],
         }
     }
 

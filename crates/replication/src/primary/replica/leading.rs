@@ -29,9 +29,9 @@ pub(super) struct Leading {
     /// The last index that may be committed without enough copies. It covers the entries that this
     /// primary has inherited, and those up to a corrupt one that the application gives up.
     last_exempt: Index,
-    /// The number of *held* backups: those that lag, but are kept in the in-sync set because of
+    /// The *held* backups: those that lag, but are kept in the in-sync set because of
     /// `Config::holds_commits`. Commits wait for them.
-    pub(super) held_backups: usize,
+    pub(super) held_backups: Vec<NodeId>,
 }
 
 /// A handover of the primary role that is in progress.
@@ -249,8 +249,8 @@ impl Leading {
 
     /// Proposes a new in-sync set if a backup should join or leave, and no proposal is pending.
     fn propose_in_sync_set(&mut self, local: &mut Local) {
-        let held = self.choose_held(local);
-        self.held_backups = held.len();
+        self.held_backups = self.choose_held(local);
+        let held = &self.held_backups;
 
         let belongs =
             |backup: &Progress| backup.should_be_in_sync(local) || held.contains(&backup.node);
@@ -285,7 +285,7 @@ impl Leading {
 
     /// Returns the number of in-sync replicas that can confirm a new entry.
     fn working_replicas(&self, local: &Local) -> usize {
-        local.roles.in_sync.len().saturating_sub(self.held_backups).max(1)
+        local.roles.in_sync.len().saturating_sub(self.held_backups.len()).max(1)
     }
 
     fn settle_appends(&mut self, local: &mut Local) {
