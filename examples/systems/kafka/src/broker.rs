@@ -3,6 +3,7 @@
 mod controller;
 mod hosting;
 mod lookup;
+mod problem;
 mod recovery;
 mod startup;
 
@@ -24,6 +25,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::timeout;
 
 pub(crate) use self::lookup::Lookup;
+pub(crate) use self::problem::Problem;
 pub(crate) use self::recovery::recover;
 pub(crate) use self::startup::{CATALOG, Starting};
 use crate::api::produce::RefusedStarts;
@@ -46,7 +48,7 @@ pub(crate) struct Broker {
     /// The open replicas.
     pub(crate) partitions: RwLock<BTreeMap<LogId, Arc<Partition>>>,
     /// The replicas that need an operator, with the reason.
-    pub(crate) problems: Mutex<BTreeMap<LogId, String>>,
+    pub(crate) problems: Mutex<BTreeMap<LogId, Problem>>,
     pub(crate) coordinator: Coordinator,
     pub(crate) refused_starts: RefusedStarts,
     pub(crate) buffers: Buffers,
@@ -142,6 +144,14 @@ impl Broker {
         own.filter(|own| own.version > log.roles.version).unwrap_or_else(|| log.roles.clone())
     }
 
+    /// Returns the replicas of `log` that are in sync for clients.
+    pub(crate) fn in_sync_replicas(&self, log: &Log) -> BTreeSet<NodeId> {
+        let Roles { primary, mut in_sync, .. } = self.newest_roles(log);
+        // A new leader has yet to report, and may itself have been held.
+        in_sync.retain(|id| *id == primary || !log.held.contains(id));
+        in_sync
+    }
+
     /// Returns the term in which this broker leads the catalog, if it does.
     pub(crate) fn controller_term(&self) -> Option<Term> {
         let summary = self.node.summary();
@@ -191,7 +201,7 @@ impl Broker {
         self.logs_directory().join(log.0.to_string())
     }
 
-    pub(crate) fn note_problem(&self, log: LogId, problem: Option<String>) {
+    pub(crate) fn note_problem(&self, log: LogId, problem: Option<Problem>) {
         let mut problems = self.problems.lock();
         match problem {
             Some(problem) => problems.insert(log, problem),

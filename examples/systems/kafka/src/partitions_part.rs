@@ -10,7 +10,7 @@ use prometheus_client::registry::{Metric, Registry};
 use quorate::host::{MemberChange, Operable, PartStatus};
 
 use crate::api::brokers;
-use crate::broker::Broker;
+use crate::broker::{Broker, Problem};
 use crate::partition::{Partition, View};
 
 /// Empty until the broker serves clients.
@@ -25,8 +25,14 @@ impl Operable for PartitionsPart {
 
         let replicas = broker.topology().logs_at(broker.id).count();
         status.summary = format!("has {replicas} replicas, and leads {}", leaders(broker).len());
-        // A problem leaves the part ready, because the other partitions still need their clients.
-        status.warnings.extend(broker.problems.lock().values().take(WARNINGS_MAX).cloned());
+        for problem in broker.problems.lock().values() {
+            if let Problem::Outage(reason) = problem {
+                status.set_unready(reason);
+            }
+            if status.warnings.len() < WARNINGS_MAX {
+                status.warnings.push(problem.text().to_owned());
+            }
+        }
         ready(status).boxed()
     }
 

@@ -137,6 +137,7 @@ async fn an_only_replica_that_has_lost_its_log_waits_for_the_operator() {
     fs::remove_dir_all(&kafka.logs(1)[0]).unwrap();
     kafka.restart(1);
     kafka.wait_for_report(1, "no leader").await;
+    kafka.wait_for_unready(&[1], "no leader").await;
     kafka.cluster.start(1, &[QUICK, &["--take-over", TOPIC]].concat()).unwrap();
     assert_eq!(kafka.produce(0, &["new"]).await, 0);
     assert_eq!(kafka.read(0).await, ["new"]);
@@ -146,6 +147,8 @@ async fn an_only_replica_that_has_lost_its_log_waits_for_the_operator() {
 async fn an_intact_replica_keeps_the_messages_that_a_restored_leader_lacks() {
     let mut kafka = Kafka::three(&[1, 2], &[]).await;
     produce_each(&kafka, 0..100).await;
+    // The restored leader then has nothing to commit, so the roles keep broker 1 in sync.
+    wait_for_stored_commit(&kafka, 2, 100).await;
     // Only the partition goes back, so the catalog notices nothing.
     let log = kafka.logs(2).remove(0);
     let copy = kafka.cluster.directory(2).with_extension("copy");
@@ -161,12 +164,39 @@ async fn an_intact_replica_keeps_the_messages_that_a_restored_leader_lacks() {
     kafka.restart(1);
     kafka.wait_for_report(1, "the log has two histories").await;
     kafka.wait_for_report(1, "once with --take-over orders:0").await;
+    kafka.wait_for_in_sync_everywhere(&[2]).await;
+    kafka.wait_for_unready(&[1], "the log has two histories").await;
 
     kafka.cluster.start(1, &[QUICK, &["--take-over", "orders:0"]].concat()).unwrap();
     kafka.wait_for_report(1, "taking over").await;
     kafka.wait_for_leader(1).await;
     produce_each(&kafka, 200..201).await;
     expect_messages(&kafka, 0..201).await;
+    kafka.wait_for_in_sync_everywhere(&[1, 2]).await;
+    kafka.wait_for_unready(&[], "").await;
+}
+
+#[tokio::test]
+async fn a_running_broker_without_its_replica_is_neither_in_sync_nor_ready() {
+    // The roles keep all three in the in-sync set, and only one of the backups lags.
+    let mut kafka = Kafka::three(&[1, 2, 3], &[("min.insync.replicas", "3")]).await;
+    produce_each(&kafka, 0..1).await;
+    kafka.cluster.kill(2);
+    let log = kafka.logs(2).remove(0);
+    let aside = kafka.cluster.directory(2).with_extension("aside");
+    fs::rename(&log, &aside).unwrap();
+    fs::write(&log, "no directory").unwrap();
+    kafka.restart(2);
+    kafka.wait_for_report(2, "offline").await;
+    kafka.wait_for_in_sync_everywhere(&[1, 3]).await;
+    kafka.wait_for_unready(&[2], "move this directory away").await;
+
+    kafka.cluster.kill(2);
+    fs::remove_file(&log).unwrap();
+    fs::rename(aside, log).unwrap();
+    kafka.restart(2);
+    kafka.wait_for_in_sync_everywhere(&[1, 2, 3]).await;
+    kafka.wait_for_unready(&[], "").await;
 }
 
 #[tokio::test]
@@ -290,13 +320,16 @@ async fn expect_messages(kafka: &Kafka, numbers: Range<i32>) {
 
 /// Kills all brokers, once `id` has noted that the entry `index` is committed.
 async fn kill_all_after_commit(kafka: &mut Kafka, id: u64, index: u64) {
-    let file = kafka.logs(id)[0].join("COMMIT");
-    let is_noted = |slot: &[u8]| u64::from_le_bytes(slot[24..32].try_into().unwrap()) >= index;
-    eventually(async || fs::read(&file).ok().filter(|it| it.chunks(4096).any(is_noted))).await;
-
+    wait_for_stored_commit(kafka, id, index).await;
     for id in 1..=3 {
         kafka.cluster.kill(id);
     }
+}
+
+async fn wait_for_stored_commit(kafka: &Kafka, id: u64, index: u64) {
+    let file = kafka.logs(id)[0].join("COMMIT");
+    let is_noted = |slot: &[u8]| u64::from_le_bytes(slot[24..32].try_into().unwrap()) >= index;
+    eventually(async || fs::read(&file).ok().filter(|it| it.chunks(4096).any(is_noted))).await;
 }
 
 fn corrupt_message(kafka: &Kafka, id: u64, number: i32) {

@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Request, StrBytes};
 use mini_kafka::client::{self, Connection, requests};
 use quorate_systems::Cluster;
+use quorate_systems::administration::Administrator;
 use tokio::time::{sleep, timeout};
 
 /// A cluster. Methods without a topic use partition 0 of [`TOPIC`].
@@ -169,6 +170,33 @@ impl Kafka {
     pub(crate) async fn wait_for(&self, is_reached: impl Fn(&MetadataResponsePartition) -> bool) {
         let request = requests::metadata(TOPIC).with_allow_auto_topic_creation(false);
         self.until(&request, |it| it.topics[0].partitions.first().is_some_and(&is_reached)).await;
+    }
+
+    /// Waits until each running broker lists exactly these `brokers` as in sync.
+    pub(crate) async fn wait_for_in_sync_everywhere(&self, brokers: &[i32]) {
+        for &id in &self.brokers {
+            let is_reached = async || {
+                let response = self.call(id, &requests::metadata(TOPIC)).await;
+                (response.topics[0].partitions.first()?.isr_nodes == brokers).then_some(())
+            };
+            eventually(is_reached).await;
+        }
+    }
+
+    /// Waits until the partitions are unready at exactly these `brokers`, for a reason with
+    /// `words`. `/readyz` and `quorate health` fail for each unready part.
+    pub(crate) async fn wait_for_unready(&self, brokers: &[u64], words: &str) {
+        let is_reached = async || {
+            let administrator = Administrator::connect(&self.cluster, 1, None).await.ok()?;
+            let mut unready = Vec::new();
+            for (id, status) in administrator.statuses().await.ok()? {
+                for part in status.ok()?.parts.into_iter().filter(|part| !part.is_ready) {
+                    unready.push(part.reason?.contains(words).then_some(id.0)?);
+                }
+            }
+            (unready == brokers).then_some(())
+        };
+        eventually(is_reached).await;
     }
 
     /// Waits until a broker has written `words` to its standard error.

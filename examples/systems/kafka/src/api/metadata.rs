@@ -97,11 +97,7 @@ fn describe_log(broker: &Broker, topology: &Topology, log: &Log) -> MetadataResp
     let replicas_that = |is_chosen: &dyn Fn(&NodeId) -> bool| {
         log.all_replicas().filter(is_chosen).map(broker_id).collect()
     };
-
-    // The roles keep a dead backup that may lead again. For clients, it is out of sync.
-    let holds_backups =
-        log.settings.holds_commits && roles.in_sync.len() <= log.settings.min_in_sync;
-    let is_held = |id: &NodeId| holds_backups && *id != roles.primary && topology.down.contains(id);
+    let in_sync = broker.in_sync_replicas(log);
 
     MetadataResponsePartition::default()
         .with_partition_index(log.partition)
@@ -109,7 +105,7 @@ fn describe_log(broker: &Broker, topology: &Topology, log: &Log) -> MetadataResp
         .with_leader_id(if has_leader { broker_id(roles.primary) } else { NO_BROKER })
         .with_leader_epoch(leader_epoch(roles.generation))
         .with_replica_nodes(replicas_that(&|_| true))
-        .with_isr_nodes(replicas_that(&|id| roles.in_sync.contains(id) && !is_held(id)))
+        .with_isr_nodes(replicas_that(&|id| in_sync.contains(id)))
         .with_offline_replicas(replicas_that(&|id| !topology.is_up(*id)))
 }
 

@@ -48,6 +48,18 @@ fn the_settings_of_a_topic_that_holds_commits_keep_their_bytes() {
 }
 
 #[test]
+fn held_backups_keep_their_bytes() {
+    check::<TopologyChange>(b"\x81\xa7SetHeld\x83\xa3log\x01\xaageneration\x02\xa4held\x91\x03");
+    check::<Log>(
+        b"\x88\xa2id\x01\xa5topic\xa1t\xa9partition\x00\xa8settings\
+          \x85\xafretention_bytes\x01\xb0retention_millis\x02\xadsegment_bytes\
+          \x03\xabmin_in_sync\x04\xafmax_batch_bytes\x05\xa8replicas\x92\x01\x02\xa5roles\
+          \x87\xa7version\x04\xaageneration\x03\xa7primary\x01\xa7in_sync\x91\x01\xa8replicas\
+          \x92\x01\x02\xa6log_id\x07\xa5claim\x08\xacis_recreated\xc3\xa4held\x91\x02",
+    );
+}
+
+#[test]
 fn changes_of_the_brokers_keep_their_bytes() {
     let changes: [&[u8]; 4] =
         [b"\xa5Admit", b"\x81\xa4Fill\x81\x01\x91\x04", b"\x81\xa5Drain\x80", b"\xa6Remove"];

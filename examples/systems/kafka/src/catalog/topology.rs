@@ -12,6 +12,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use quorate::NodeId;
+use quorate_replication::Generation;
 use quorate_replication::primary::Roles;
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +57,10 @@ pub(crate) struct Log {
     pub(crate) roles: Roles,
     /// Whether a deleted topic had this name. Its producers continue their sequences here.
     pub(crate) is_recreated: bool,
+    /// The backups that do not follow the leader. The roles keep them in the in-sync set, so that
+    /// they may lead again. For clients, they are out of sync.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) held: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Deserialize, PartialEq, Serialize)]
@@ -112,6 +117,12 @@ pub(crate) enum TopologyChange {
         log: LogId,
         roles: Roles,
     },
+    /// Sets `Log::held`, unless the leader of `generation` has a successor.
+    SetHeld {
+        log: LogId,
+        generation: Generation,
+        held: BTreeSet<NodeId>,
+    },
 }
 
 impl Topology {
@@ -165,6 +176,10 @@ impl Topology {
                 self.deleted.push_back(name.into());
             }
             TopologyChange::Propose { log, roles } => self.propose(log, roles)?,
+            TopologyChange::SetHeld { log, generation, held } => {
+                let log = self.logs.get_mut(&log).filter(|log| log.roles.generation == generation);
+                Arc::make_mut(log.ok_or(Error::FencedLeaderEpoch)?).held = held;
+            }
         }
         self.version += 1;
         Ok(())
@@ -229,6 +244,7 @@ impl Topology {
                 replicas,
                 roles,
                 is_recreated,
+                held: BTreeSet::new(),
             };
             self.logs.insert(id, Arc::new(log));
             self.topics.entry(topic.to_owned()).or_default().push(id);

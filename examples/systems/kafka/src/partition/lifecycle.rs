@@ -21,7 +21,7 @@ use super::{
     APPENDING_BYTES_MAX, COMMANDS_MAX, Partition, View, compaction, markers, moving, take_over,
     upkeep,
 };
-use crate::broker::{Broker, random};
+use crate::broker::{Broker, Problem, random};
 use crate::catalog::{Log, LogId, TopologyChange};
 use crate::errors::Error;
 
@@ -62,7 +62,7 @@ pub(crate) async fn keep_running(broker: Arc<Broker>, mut log: Arc<Log>) {
         if let Some(text) = problem.as_ref().filter(|_| problem != reported) {
             broker.report(format_args!("{log}: offline: {text}"));
         }
-        broker.note_problem(id, problem.clone());
+        broker.note_problem(id, problem.clone().map(Problem::Outage));
         let pausing = async {
             if problem.is_some() {
                 // Meanwhile another replica takes over, and this one leaves the in-sync set.
@@ -100,7 +100,7 @@ async fn run(broker: &Arc<Broker>, mut log: Arc<Log>, past: &mut Past) -> Result
     let mut driver =
         tokio::spawn(drive(driver, broker.network.open(ChannelId(id.0)), store.clone(), Tokio));
     broker.partitions.write().insert(id, Arc::clone(&partition));
-    broker.note_problem(id, past.failure.clone());
+    broker.note_problem(id, past.failure.clone().map(Problem::Warning));
     partition.reader.set_failure(past.failure.clone());
 
     let outcome: Result<(), Failure> = tokio::select! {

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use super::Partition;
 use super::inspection::Findings;
 use super::retention::Retention;
-use crate::broker::Broker;
+use crate::broker::{Broker, Problem};
+use crate::catalog::TopologyChange;
 
 struct Upkeep<'a> {
     broker: &'a Broker,
@@ -22,7 +23,7 @@ struct Upkeep<'a> {
     standing_in_since: Instant,
     /// Each attempt interrupts producers, so attempts that do not last become rare.
     returns: u32,
-    problem: Option<String>,
+    problem: Option<Problem>,
     findings: Findings,
 }
 
@@ -76,6 +77,7 @@ pub(super) async fn run(
 
         upkeep.take_over_after_recovery().await;
         upkeep.report_problem(&status, is_disk_full);
+        upkeep.publish_held_backups(&status).await;
         upkeep.take_findings().await;
         upkeep.move_leader(&status).await;
         retention.tick(broker, partition).await;
@@ -100,6 +102,28 @@ impl Upkeep<'_> {
             }
         });
         asking.await;
+    }
+
+    /// Only the leader knows which backups lag, but every broker lists the in-sync replicas.
+    async fn publish_held_backups(&self, status: &Status) {
+        // Without a majority, the write would only delay the other work.
+        if status.role != Role::Primary || self.broker.node.summary().leader.is_none() {
+            return;
+        }
+        let topology = self.broker.topology();
+        let Some(log) = topology.logs.get(&self.partition.log.id) else { return };
+        if status.held_backups == 0 && log.held.is_empty() {
+            return;
+        }
+
+        let asking =
+            self.partition.call(|replica, _, _| replica.held_backups().iter().copied().collect());
+        if let Some(held) = asking.await.filter(|held| *held != log.held) {
+            let change =
+                TopologyChange::SetHeld { log: log.id, generation: status.generation, held };
+            // The next tick repeats a change that has failed.
+            _ = self.broker.change_topology(change).await;
+        }
     }
 
     async fn move_leader(&mut self, status: &Status) {
@@ -147,10 +171,13 @@ impl Upkeep<'_> {
     }
 
     fn report_problem(&mut self, status: &Status, is_disk_full: bool) {
-        let problems = [self.find_problem(status, is_disk_full), self.find_problem_of_files()];
-        let problem = problems.into_iter().flatten().reduce(|first, next| first + "; " + &next);
+        let problem = match (self.find_outage(status, is_disk_full), self.find_problem_of_files()) {
+            (Some(outage), Some(of_files)) => Some(Problem::Outage(outage + "; " + &of_files)),
+            (Some(outage), None) => Some(Problem::Outage(outage)),
+            (None, of_files) => of_files.map(Problem::Warning),
+        };
         if problem != self.problem {
-            let text = problem.as_deref().unwrap_or("the problem has ended");
+            let text = problem.as_ref().map_or("the problem has ended", Problem::text);
             self.broker.report(format_args!("{}: {text}", self.partition.log));
             self.broker.note_problem(self.partition.log.id, problem.clone());
             self.problem = problem;
@@ -166,7 +193,7 @@ impl Upkeep<'_> {
         Some(format!("cannot read or write {} reliably ({cause}): {REFILL}", directory()))
     }
 
-    fn find_problem(&self, status: &Status, is_disk_full: bool) -> Option<String> {
+    fn find_outage(&self, status: &Status, is_disk_full: bool) -> Option<String> {
         let log = &self.partition.log;
         let directory = || self.broker.directory_of(log.id).display().to_string();
         if let Some(fork) = status.fork {

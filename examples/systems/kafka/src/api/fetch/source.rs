@@ -69,7 +69,9 @@ impl Source {
 
         let mut route = Route::Leader;
         if !is_near && !rack.is_empty() && wanted.fetch_offset <= view.high_water_mark() {
-            let mut in_sync = partition.roles().in_sync.into_iter();
+            let topology = broker.topology();
+            let log = topology.log(topic, wanted.partition)?;
+            let mut in_sync = broker.in_sync_replicas(log).into_iter();
             route = in_sync.find(|id| is_in_rack(broker, *id, rack)).map_or(route, Route::Redirect);
         }
         Ok(source(partition, route))
