@@ -110,6 +110,8 @@ pub(crate) struct Socket {
 struct TlsState {
     trust: crate::tls::Trust,
     activity: crate::tls::Activity,
+    /// Whether the certificate has yet to be checked against the address of the caller.
+    awaits_address: bool,
 }
 
 /// The byte stream of a runtime, or TLS above it.

@@ -14,6 +14,8 @@ mod identities;
 #[cfg(feature = "tls")]
 mod load;
 #[cfg(feature = "tls")]
+mod member_name;
+#[cfg(feature = "tls")]
 pub mod pem;
 mod renewals;
 #[cfg(feature = "tls")]
@@ -116,6 +118,27 @@ impl Sides {
         }
         exact_names(der)
     }
+
+    /// Applies the label `member` of the identities to a peer. Returns whether the peer has called,
+    /// so that its host is still unchecked.
+    #[cfg(feature = "tls")]
+    fn check_member(&self, chain: &[CertificateDer<'_>], dialed: Option<&str>) -> io::Result<bool> {
+        let members = self.identities.as_ref().map_or_default(|it| it.members());
+        if members.is_empty() {
+            return Ok(false);
+        }
+        let Some(der) = chain.first().filter(|der| members.iter().any(|it| it.matches(der))) else {
+            return Err(invalid(
+                "the certificate has none of the names that are allowed for peers",
+            ));
+        };
+        match dialed {
+            Some(address) => {
+                check_host(Some(der), &AddressText(address.to_owned())).map(|()| false)
+            }
+            None => Ok(true),
+        }
+    }
 }
 
 /// Checks the chain of a peer as a handshake does. A peer that was dialed has a name.
@@ -132,6 +155,8 @@ pub(crate) struct Secured {
     pub(crate) activity: Activity,
     /// The exact DNS names in the certificate of the peer.
     pub(crate) names: Arc<[String]>,
+    /// Whether the certificate has yet to be checked against the address of the caller.
+    pub(crate) awaits_address: bool,
 }
 
 impl Tls {
@@ -323,13 +348,23 @@ impl Tls {
         // This also covers a resumed session, for which rustls calls no verifier.
         #[cfg(feature = "tls")]
         self.check_revocations(chain).map_err(invalid)?;
+        #[cfg(feature = "tls")]
+        let awaits_address = trust.sides().check_member(chain, dialed).map_err(refusal)?;
+        #[cfg(not(feature = "tls"))]
+        let awaits_address = false;
         let names = trust.sides().names(chain);
         trust.set_chain(runtime.now(), chain);
         // Rustls accepts wildcards, and checks no name if identities are mapped.
         if let Some(required) = &required {
             check_name(&names, required).map_err(End::Identity)?;
         }
-        Ok(Secured { stream: Box::new(stream), trust, activity, names: names.into() })
+        Ok(Secured {
+            stream: Box::new(stream),
+            trust,
+            activity,
+            names: names.into(),
+            awaits_address,
+        })
     }
 
     /// Returns the name that a dialer with `settings` requires, if there is a domain.
@@ -380,6 +415,11 @@ fn host(address: &str) -> io::Result<ServerName<'static>> {
             invalid(format!("no certificate can be valid for the host of `{address}`"))
         }),
     }
+}
+
+/// Returns the end of a connection whose peer has a valid certificate with the wrong names.
+pub(crate) fn refusal(reason: impl fmt::Display) -> End {
+    End::Identity(reason.to_string())
 }
 
 fn invalid(error: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {

@@ -15,6 +15,7 @@ use std::future::poll_fn;
 use quorate_core::{NodeId, Runtime};
 
 use super::{End, HELLO_FRAME_BYTES_MAX, Settings, Socket, TlsState};
+use crate::address::AddressText;
 use crate::alarm::within;
 use crate::frame::{FRAME_BYTES_MIN, Frame};
 use crate::tls::{self, Domain, Secured, Tls, TlsStage};
@@ -42,11 +43,11 @@ impl Socket {
         };
         if uses_tls {
             let handshake = tls.handshake(runtime, self.stream, dialed, settings);
-            let Secured { stream, trust, activity, names } = handshake.await?;
+            let Secured { stream, trust, activity, names, awaits_address } = handshake.await?;
             self.stream = stream;
             self.certificate = trust.certificate();
             self.names = names;
-            self.tls = Some(Box::new(TlsState { trust, activity }));
+            self.tls = Some(Box::new(TlsState { trust, activity, awaits_address }));
         }
         Ok(self)
     }
@@ -72,6 +73,20 @@ impl Socket {
         // A refusal counts even if the caller has left.
         verdict.map_err(End::Identity)?;
         Ok(written.ok_or(End::Silence)??)
+    }
+
+    /// Checks the certificate of a calling member against its `address`, once that is not empty.
+    ///
+    /// A caller without an address is not refused. It may be a leader that has joined while this
+    /// node was down, and only its entries have that address.
+    pub(crate) fn check_address(&mut self, address: impl Fn() -> AddressText) -> Result<(), End> {
+        let Some(state) = self.tls.as_mut().filter(|it| it.awaits_address) else { return Ok(()) };
+        let address = address();
+        if !address.0.is_empty() {
+            tls::check_host(self.certificate.as_deref(), &address).map_err(tls::refusal)?;
+            state.awaits_address = false;
+        }
+        Ok(())
     }
 
     /// Returns whether the connection uses TLS, with hosts as identities.

@@ -212,6 +212,10 @@ impl Shared {
             let address = address.ok_or(HelloError::Node { found: hello.node })?;
             crate::tls::check_host(socket.certificate.as_deref(), &address)?;
         }
+        #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+        socket.check_address(|| {
+            self.peers.read().get(&hello.node).map_or_default(|it| it.address())
+        })?;
         // A dialer that has expected another node closes the connection without an exchange.
         self.check_addressee(hello.node, greeting.extension.as_ref())?;
 

@@ -95,6 +95,8 @@ impl<'a> Session<'a> {
             }
             let now = runtime.now();
             self.socket.check_peer(cx, now)?;
+            #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
+            self.socket.check_address(|| self.peer.address())?;
             if self.socket.is_retiring {
                 // Frames have no answers to wait for.
                 return Err(End::Replaced);

@@ -33,6 +33,14 @@ pub(super) fn exact_names(der: &[u8]) -> Vec<String> {
     names
 }
 
+/// Returns the last common name of the subject, which is the most specific one.
+#[cfg(feature = "tls")]
+pub(super) fn common_name(der: &[u8]) -> Option<String> {
+    let certificate = parse(der)?;
+    let name = certificate.subject().iter_common_name().last()?;
+    name.as_str().ok().map(str::to_owned)
+}
+
 /// Returns the subject alternative names. A malformed certificate has none.
 pub(super) fn alternative_names(der: &[u8]) -> Vec<GeneralName<'_>> {
     let Some(certificate) = parse(der) else { return Vec::new() };

@@ -76,6 +76,12 @@ pub struct TlsConfig {
     /// The entry `"*" = "all"` lets **every certificate of the authorities act as any node and as
     /// an administrator**. Use it only with an authority that serves this cluster alone. Nodes can
     /// then join without a change of the settings.
+    ///
+    /// The label `member` is like `all`, but **a node's certificate must also be valid for the host
+    /// in its address**. A caller whose address is unknown is checked as soon as it has one. The
+    /// name is `*`, a common name such as `CN=db`, or a host that the certificate must be valid
+    /// for, where wildcards count. Certificates that match no entry are refused, and other labels
+    /// are an error.
     pub identities: BTreeMap<String, String>,
     /// A file of certificate revocation lists, of at most 4 MiB. A peer with a revoked certificate
     /// in its chain is refused, and its connections end. Default: none.

@@ -18,6 +18,7 @@ use x509_parser::extensions::GeneralName;
 use super::certificate::{alternative_names, exact_names};
 use super::domain::ANY_NAME;
 use super::files::TlsConfig;
+use super::member_name::MemberName;
 
 #[derive(Debug)]
 pub(super) struct Identities {
@@ -26,6 +27,8 @@ pub(super) struct Identities {
     labels: BTreeMap<Name, Vec<String>>,
     /// Whether every certificate has all rights.
     trusts_all: bool,
+    /// If there are any, a peer needs one of these names, and a node also that of its host.
+    members: Vec<MemberName>,
 }
 
 /// The kinds stay apart, so that a URI with the text of a host is not that host.
@@ -48,9 +51,15 @@ impl Identities {
     pub(super) fn parse(config: &TlsConfig) -> Result<Option<Self>, String> {
         let mut labels = BTreeMap::new();
         let mut trusts_all = false;
+        let mut members = Vec::new();
         for (text, label) in &config.identities {
             if text == ANY_NAME && label == "all" {
                 trusts_all = true;
+                continue;
+            }
+            if label == "member" {
+                let invalid = || format!("`{text}` is no host, and no common name such as CN=db");
+                members.push(MemberName::parse(text).ok_or_else(invalid)?);
                 continue;
             }
             let name = Name::parse(text).ok_or_else(|| {
@@ -67,8 +76,20 @@ impl Identities {
             }
         }
 
+        if !members.is_empty() {
+            if members.len() < config.identities.len() {
+                return Err("the label `member` excludes all other labels".to_owned());
+            }
+            // The handshake refuses all other certificates.
+            trusts_all = true;
+        }
+
         let suffix = config.name_of("");
-        Ok((!config.identities.is_empty()).then_some(Self { suffix, labels, trusts_all }))
+        Ok((!config.identities.is_empty()).then_some(Self { suffix, labels, trusts_all, members }))
+    }
+
+    pub(super) fn members(&self) -> &[MemberName] {
+        &self.members
     }
 
     /// Returns the mapped names of a certificate, and its DNS names outside the domain.

@@ -157,6 +157,31 @@ fn a_star_gives_all_rights_to_the_certificates_of_the_authority_and_to_no_other(
     assert!(!are_linked(&[starred(&files.authority, "*"), files.issue(TWO, 2)]));
 }
 
+#[test]
+fn a_member_needs_an_allowed_name_and_the_host_of_its_address() {
+    let files = Files::new();
+    let member = |host, allowed: &[&str]| {
+        let mut config = files.config(&files.authority, host, 1);
+        config.identities = allowed.iter().map(|name| ((*name).into(), "member".into())).collect();
+        Certificates::load(config, vec!["n7.q.test".into()]).unwrap()
+    };
+
+    // Node 1 dials, and node 2 accepts.
+    let right = ["10.0.0.1", "10.0.0.2"];
+    for (hosts, allowed, is_linked) in [
+        (right, &["*"][..], true),
+        (["10.0.0.1", "10.0.0.1"], &["*"], false),
+        (["10.0.0.2", "10.0.0.2"], &["*"], false),
+        (right, &right, true),
+        (right, &["10.0.0.1"], false),
+        (right, &["10.0.0.2"], false),
+        (right, &["CN=db"], false),
+    ] {
+        let members = hosts.map(|host| member(host, allowed));
+        assert_eq!(are_linked(&members), is_linked, "{hosts:?} {allowed:?}");
+    }
+}
+
 /// Returns whether node 1 reaches node 2.
 fn are_linked(certificates: &[Certificates; 2]) -> bool {
     let time = VirtualTime::new();
@@ -185,6 +210,7 @@ fn an_invalid_entry_is_an_error() {
         ("a:70", "n1"),
         ("ops.corp", "reader"),
         ("*", "node"),
+        ("*", "member"),
         ("a", "n+1"),
         ("a", ""),
     ] {
