@@ -8,9 +8,10 @@ use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::BoolishValueParser;
-use clap::{Parser, value_parser};
+use clap::builder::{BoolishValueParser, NonEmptyStringValueParser};
+use clap::{ArgAction, Parser, value_parser};
 use quorate::TlsConfig;
+use tokio_rustls::rustls::pki_types::ServerName;
 
 use self::foreign::CommandLine;
 use self::placement::Placement;
@@ -60,9 +61,18 @@ pub(crate) struct Arguments {
     /// The private key of that certificate, in PEM.
     #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
     peer_key_file: Option<PathBuf>,
-    /// Accepts each certificate of this authority as a member.
+    /// The authority of the members. A certificate must be valid for the host in the peer URL.
     #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
     peer_trusted_ca_file: Option<PathBuf>,
+    /// Accepts only peers whose certificate has one of these common names.
+    #[arg(long, value_name = "NAME,..", requires = "peer_cert_file", value_delimiter = ',')]
+    #[arg(action = ArgAction::Set, value_parser = NonEmptyStringValueParser::new())]
+    peer_cert_allowed_cn: Vec<String>,
+    /// Accepts only peers whose certificate is valid for one of these hosts.
+    #[arg(long, value_name = "HOST,..", requires = "peer_cert_file", value_delimiter = ',')]
+    #[arg(action = ArgAction::Set, value_parser = parse_host)]
+    #[arg(conflicts_with = "peer_cert_allowed_cn")]
+    peer_cert_allowed_hostname: Vec<String>,
     /// Insists on --peer-trusted-ca-file.
     #[arg(long, value_name = "BOOL", value_parser = BoolishValueParser::new())]
     #[arg(num_args = 0..=1, default_missing_value = "true")]
@@ -104,7 +114,7 @@ impl Arguments {
         Ok(arguments)
     }
 
-    /// Returns the TLS settings of the node. As in etcd, the authority alone decides who is a peer.
+    /// Returns the TLS settings of the node.
     fn peer_tls(&self) -> Option<TlsConfig> {
         let mut tls = TlsConfig::new(
             "mini-etcd.internal",
@@ -112,7 +122,13 @@ impl Arguments {
             self.peer_cert_file.as_ref()?,
             self.peer_key_file.as_ref()?,
         );
-        tls.identities.insert("*".to_owned(), "all".to_owned());
+
+        let mut names = self.peer_cert_allowed_hostname.clone();
+        names.extend(self.peer_cert_allowed_cn.iter().map(|name| format!("CN={name}")));
+        if names.is_empty() {
+            names.push("*".to_owned());
+        }
+        tls.identities = names.into_iter().map(|name| (name, "member".to_owned())).collect();
         Some(tls)
     }
 
@@ -158,6 +174,13 @@ fn parse_name(text: &str) -> Result<String, &'static str> {
         return Err("a name has 1 to 1,000 bytes");
     }
     Ok(text.to_owned())
+}
+
+fn parse_host(text: &str) -> Result<String, &'static str> {
+    match ServerName::try_from(text.strip_prefix("*.").unwrap_or(text)) {
+        Ok(_) => Ok(text.to_owned()),
+        Err(_) => Err("pass DNS names or IP addresses, such as db-1.internal,10.0.0.2"),
+    }
 }
 
 fn parse_urls(text: &str) -> Result<String, &'static str> {

@@ -43,13 +43,14 @@ impl Server {
         )
     }
 
-    /// Starts the program in the directory of the member. The error is its output.
+    /// Starts the program in the directory of the member. `''` is an empty argument. The error is
+    /// the output of the program.
     pub(crate) fn start(&mut self, flags: &str, variables: &[(&str, &str)]) -> Result<(), String> {
         self.kill();
         let mut command = Command::new(PROGRAM);
         command
             .arg("--child")
-            .args(flags.split_whitespace())
+            .args(flags.split_whitespace().map(|word| word.trim_matches('\'')))
             .env_clear()
             .envs(variables.iter().copied())
             .current_dir(&self.directory)
@@ -120,6 +121,39 @@ async fn variables_start_a_member_that_keeps_its_data() {
 }
 
 #[tokio::test]
+async fn each_flag_of_etcd_is_accepted_with_its_default() {
+    let mut server = Server::new("n1");
+    // Tests cannot share the default ports.
+    let own = format!("{} --listen-peer-urls={}", server.flags(), server.peer_url());
+    let mut defaults = Vec::from_iter(include_str!("vectors/defaults_of_etcd_3_5_16").lines());
+    defaults.retain(|line| !own.contains(line.split_inclusive('=').next().unwrap()));
+
+    let attached = defaults.join(" ");
+    let separate = defaults.iter().map(|line| match line.split_once('=') {
+        Some((flag, value)) => format!("{flag} '{value}'"),
+        None => (*line).to_owned(),
+    });
+    for flags in [attached, Vec::from_iter(separate).join(" ")] {
+        server.start(&format!("{own} {flags}"), &[]).unwrap();
+        server.serving().await.put("k", "v").await.unwrap();
+    }
+
+    let variables = [("ETCD_QUOTA_BACKEND_BYTES", "0"), ("ETCD_AUTH_TOKEN", "simple")];
+    server.start(&own, &variables).unwrap();
+}
+
+#[tokio::test]
+async fn the_default_token_equals_no_token() {
+    let [mut first, mut second] = ["n1", "n2"].map(Server::new);
+    let all = initial_cluster(&[&first, &second]);
+    let token = "--initial-cluster-token=etcd-cluster";
+    first.start(&format!("{} {all}", first.flags()), &[]).unwrap();
+    second.start(&format!("{} {all} {token}", second.flags()), &[]).unwrap();
+    let client = first.serving().await;
+    until(async || client.put("k", "v").await.is_ok()).await;
+}
+
+#[tokio::test]
 async fn the_released_flags_ignore_the_variables_and_say_so() {
     let mut server = Server::new("n1");
     let flags = format!("--nodes 1 --listen {}", server.address());
@@ -140,6 +174,12 @@ fn a_flag_that_cannot_keep_its_promise_is_refused_before_anything_is_written() {
         ("--peer-auto-tls", "--peer-auto-tls: pass"),
         ("--tls-min-version=TLS1.3", "TLS 1.2 and 1.3"),
         ("--force-new-cluster", "--recover"),
+        ("--cors=https://secret", "--cors: authenticate"),
+        ("--proxy=on", "--proxy: connect"),
+        ("--peer-client-cert-file=secret", "both servers and clients"),
+        ("--peer-cert-allowed-cn=a", "--peer-cert-file"),
+        ("--peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b", "cannot be used with"),
+        ("--peer-cert-allowed-hostname=*", "pass DNS names"),
         ("--feature-gates=InitialCorruptCheck=true,Other=true", "may turn on only"),
         ("--client-cert-auth=true", "needs --trusted-ca-file"),
         ("--peer-client-cert-auth", "needs --peer-trusted-ca-file"),

@@ -2,15 +2,18 @@
 
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
+use mini_etcd::proto::{Empty, MemberAddRequest, MemberId, MoveLeaderRequest};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::time::sleep;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 
 use crate::flags::{Server, add, initial_cluster};
-use crate::kit::{bounded, http, until};
+use crate::kit::{bounded, http, range, until};
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
@@ -23,16 +26,28 @@ impl Authority {
     }
 
     fn issue(&self) -> (rcgen::Certificate, KeyPair) {
+        self.issue_for("db localhost 127.0.0.1")
+    }
+
+    /// `names` has the common name, and then the subject alternative names.
+    fn issue_for(&self, names: &str) -> (rcgen::Certificate, KeyPair) {
+        let (common_name, hosts) = names.split_once(' ').unwrap();
         let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        let hosts = Vec::from_iter(hosts.split(' ').map(str::to_owned));
+        let mut params = CertificateParams::new(hosts).unwrap();
+        params.distinguished_name.push(DnType::CommonName, common_name);
         (params.signed_by(&key, &self.0).unwrap(), key)
     }
 
     /// Gives `server` a certificate and its key, and makes it trust `trusted`.
     fn equip(&self, server: &Server, trusted: &Self) {
-        let (certificate, key) = self.issue();
+        trusted.install(server, &self.issue());
+    }
+
+    /// Gives `server` a certificate of any authority, and makes it trust this one.
+    fn install(&self, server: &Server, (certificate, key): &(rcgen::Certificate, KeyPair)) {
         let files =
-            [("cert", certificate.pem()), ("key", key.serialize_pem()), ("ca", trusted.0.pem())];
+            [("cert", certificate.pem()), ("key", key.serialize_pem()), ("ca", self.0.pem())];
         for (name, pem) in files {
             // As an editor on Windows saves it.
             let text = format!("\u{feff}{}", pem.replace('\n', " \r\n"));
@@ -73,13 +88,12 @@ async fn only_a_member_with_a_certificate_of_the_authority_gets_the_data() {
         server.peer_scheme = "https";
         trusted.equip(server, &trusted);
     }
-    let files = "--peer-cert-file=cert --peer-key-file=key --peer-trusted-ca-file=ca";
-    first.start(&format!("{} {files}", first.flags()), &[]).unwrap();
+    first.start(&format!("{} {PEER_FILES}", first.flags()), &[]).unwrap();
     let client = first.serving().await;
     client.put("k", "v").await.unwrap();
 
     let all = initial_cluster(&[&first, &second]);
-    let joining = format!("{} {files} {all} --initial-cluster-state=existing", second.flags());
+    let joining = format!("{} {PEER_FILES} {all} --initial-cluster-state=existing", second.flags());
     add(&client, &mut second, &joining).await;
 
     // Without the second member, the first one has no majority.
@@ -87,6 +101,116 @@ async fn only_a_member_with_a_certificate_of_the_authority_gets_the_data() {
     second.start(&joining, &[]).unwrap();
     until(async || first.log().contains("certificate")).await;
     assert_eq!(http(first.address(), "GET /health", "").await.0, 503);
+
+    // The member calls with its own directory, but with the certificate of another host.
+    trusted.install(&second, &trusted.issue_for("db 127.0.0.2"));
+    second.start(&joining, &[]).unwrap();
+    until(async || first.log().contains(NO_HOST)).await;
+    assert_eq!(http(first.address(), "GET /health", "").await.0, 503);
+}
+
+#[tokio::test]
+async fn a_peer_needs_the_host_of_its_url_and_an_allowed_name() {
+    let authority = Authority::new("peers");
+
+    // The flag of the first member, wrong and right names of the second one, and the refusal.
+    for (flag, wrong, right, reason) in [
+        ("", "n2 127.0.0.2 localhost", "n2 127.0.0.1", NO_HOST),
+        ("--peer-cert-allowed-cn=n2", "n2 127.0.0.2", "n2 127.0.0.1", NO_HOST),
+        ("--peer-cert-allowed-cn=n3,n2", "n22 n2 127.0.0.1", "n2 127.0.0.1", NO_NAME),
+        (
+            "--peer-cert-allowed-hostname=a.db.test,b.db.test",
+            "b.db.test c.db.test 127.0.0.1",
+            "n2 *.db.test 127.0.0.1",
+            NO_NAME,
+        ),
+        (
+            "--peer-cert-allowed-hostname=*.db.test",
+            "n2 a.db.test 127.0.0.1",
+            "n2 *.db.test 127.0.0.1",
+            NO_NAME,
+        ),
+    ] {
+        let [mut first, mut second] = ["n1", "n2"].map(Server::new);
+        first.peer_scheme = "https";
+        second.peer_scheme = "https";
+        let all = format!("{} {PEER_FILES}", initial_cluster(&[&first, &second]));
+        authority.equip(&first, &authority);
+        first.start(&format!("{} {all} {flag}", first.flags()), &[]).unwrap();
+
+        authority.install(&second, &authority.issue_for(wrong));
+        second.start(&format!("{} {all}", second.flags()), &[]).unwrap();
+        until(async || first.log().contains(reason)).await;
+        assert_eq!(http(first.address(), "GET /health", "").await.0, 503, "{flag}");
+
+        authority.install(&second, &authority.issue_for(right));
+        second.start(&format!("{} {all}", second.flags()), &[]).unwrap();
+        let client = first.serving().await;
+        until(async || client.put("k", "v").await.is_ok()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_member_follows_a_leader_that_has_joined_while_it_was_down() {
+    let authority = Authority::new("peers");
+    let [(first, _), (mut absent, flags), (newest, _)] = with_missed_addition(&authority).await;
+    let client = first.serving().await;
+    let target_id =
+        newest.serving().await.range(range("k", "")).await.unwrap().header.unwrap().member_id;
+    until(async || client.call::<Empty>("MemberPromote", MemberId { id: target_id }).await.is_ok())
+        .await;
+    client.call::<Empty>("MoveLeader", MoveLeaderRequest { target_id }).await.unwrap();
+
+    absent.start(&flags, &[]).unwrap();
+    let client = absent.serving().await;
+    until(async || client.put("k", "v").await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn an_unknown_caller_is_checked_once_its_url_is_known() {
+    let authority = Authority::new("peers");
+    let [(mut first, first_flags), (mut absent, absent_flags), (mut newest, newest_flags)] =
+        with_missed_addition(&authority).await;
+    first.kill();
+    absent.start(&absent_flags, &[]).unwrap();
+    authority.install(&newest, &authority.issue_for("db 127.0.0.2"));
+    newest.start(&newest_flags, &[]).unwrap();
+
+    // A slow machine may not connect in this time. The first handshake then refuses the caller.
+    sleep(Duration::from_secs(2)).await;
+    first.start(&first_flags, &[]).unwrap();
+    until(async || absent.log().contains(NO_HOST)).await;
+}
+
+/// Returns a voter and two learners, each with its flags. The first learner is down, and has missed
+/// the addition of the second one.
+async fn with_missed_addition(authority: &Authority) -> [(Server, String); 3] {
+    let mut servers = ["n1", "n2", "n3"].map(Server::new);
+    for server in &mut servers {
+        server.peer_scheme = "https";
+        authority.equip(server, authority);
+    }
+    let [mut first, mut absent, mut newest] = servers;
+    let first_flags = format!("{} {PEER_FILES}", first.flags());
+    first.start(&first_flags, &[]).unwrap();
+    let client = first.serving().await;
+
+    let join = async |server: &mut Server, cluster: String| {
+        let request = MemberAddRequest { peer_ur_ls: vec![server.peer_url()], is_learner: true };
+        client.call::<Empty>("MemberAdd", request).await.unwrap();
+        let flags =
+            format!("{} {PEER_FILES} {cluster} --initial-cluster-state=existing", server.flags());
+        server.start(&flags, &[]).unwrap();
+        let own = server.serving().await;
+        until(async || own.put("k", "v").await.is_ok()).await;
+        flags
+    };
+    let two = initial_cluster(&[&first, &absent]);
+    let absent_flags = join(&mut absent, two).await;
+    absent.kill();
+    let all = initial_cluster(&[&first, &absent, &newest]);
+    let newest_flags = join(&mut newest, all).await;
+    [(first, first_flags), (absent, absent_flags), (newest, newest_flags)]
 }
 
 /// Returns whether a client that trusts `trusted`, with a certificate of `issuer`, gets an answer.
@@ -115,3 +239,8 @@ async fn is_served(server: &Server, trusted: &Authority, issuer: Option<&Authori
     _ = bounded(stream.read_to_end(&mut answer)).await;
     answer.ends_with(br#"{"etcdserver":"3.5.24","etcdcluster":"3.5.0"}"#)
 }
+
+const PEER_FILES: &str = "--peer-cert-file=cert --peer-key-file=key --peer-trusted-ca-file=ca";
+
+const NO_HOST: &str = "the certificate is not valid for 127.0.0.1";
+const NO_NAME: &str = "none of the names that are allowed";

@@ -1,7 +1,8 @@
 //! Reads the `ETCD_*` variables, and the flags of etcd that this server has no setting for.
 //!
 //! A flag that only tunes etcd is dropped with a remark. A flag that promises safety is refused,
-//! because the operator would otherwise rely on a protection that is missing.
+//! because the operator would otherwise rely on a protection that is missing. The default of a
+//! flag asks for nothing, and is always accepted.
 
 use std::ffi::OsString;
 
@@ -21,7 +22,7 @@ impl CommandLine {
     ) -> Result<Self, String> {
         let mut line = Self { words, remarks: Vec::new() };
         line.add_variables(variables);
-        line.drop_foreign_flags()?;
+        line.drop_flags_without_effect()?;
         Ok(line)
     }
 
@@ -51,24 +52,27 @@ impl CommandLine {
         }
     }
 
-    fn drop_foreign_flags(&mut self) -> Result<(), String> {
+    fn drop_flags_without_effect(&mut self) -> Result<(), String> {
         let mut words = std::mem::take(&mut self.words).into_iter().peekable();
         while let Some(word) = words.next() {
             let text = word.to_string_lossy().into_owned();
-            let Some((flag, value)) = split_flag(&text).filter(|(flag, _)| is_foreign(flag)) else {
+            let Some((flag, attached)) = split_flag(&text) else {
                 self.words.push(word);
                 continue;
             };
 
             // The value follows `=`, or is the next word. Otherwise it is `true`.
-            let value = match value {
-                Some(value) => value.to_owned(),
-                None => match words.next_if(|next| !next.as_encoded_bytes().starts_with(b"--")) {
-                    Some(next) => next.to_string_lossy().into_owned(),
-                    None => "true".to_owned(),
-                },
-            };
-            self.remarks.push(judge(flag, &value)?);
+            let next = words
+                .next_if(|next| attached.is_none() && !next.as_encoded_bytes().starts_with(b"--"));
+            let separate = next.as_ref().map(|next| next.to_string_lossy());
+            let value = attached.or(separate.as_deref()).unwrap_or("true");
+
+            if is_foreign(flag) {
+                self.remarks.push(judge(flag, value)?);
+            } else if !UNSET.contains(&(flag, value)) {
+                self.words.push(word);
+                self.words.extend(next);
+            }
         }
         Ok(())
     }
@@ -90,18 +94,15 @@ fn is_foreign(flag: &str) -> bool {
     flag == "feature-gates"
         || CORRUPTION_CHECKS.contains(&flag)
         || TUNING.contains(&flag)
-        || REFUSED.iter().any(|(refused, _)| *refused == flag)
+        || REFUSED.iter().any(|(refused, ..)| *refused == flag)
 }
 
 /// Returns the remark for an accepted flag, or the reason for a refusal.
 fn judge(flag: &str, value: &str) -> Result<String, String> {
     let name = flag.trim_start_matches("experimental-");
-
-    // TLS 1.2 is already the minimum.
-    let asks_for_nothing =
-        matches!(value, "" | "false") || (name, value) == ("tls-min-version", "TLS1.2");
-    if let Some((_, remedy)) = REFUSED.iter().find(|(refused, _)| *refused == name)
-        && !asks_for_nothing
+    if let Some((_, default, remedy)) = REFUSED.iter().find(|(refused, ..)| *refused == name)
+        && !value.is_empty()
+        && !value.eq_ignore_ascii_case(default)
     {
         return Err(format!("mini-etcd does not support --{flag}: {remedy}"));
     }
@@ -145,6 +146,8 @@ const SUPPORTED: &[&str] = &[
     "listen-peer-urls",
     "log-level",
     "name",
+    "peer-cert-allowed-cn",
+    "peer-cert-allowed-hostname",
     "peer-cert-file",
     "peer-client-cert-auth",
     "peer-key-file",
@@ -154,6 +157,20 @@ const SUPPORTED: &[&str] = &[
     "watch-progress-notify-interval",
 ];
 
+/// The flags of the parser whose default in etcd means that they are not set.
+const UNSET: &[(&str, &str)] = &[
+    ("cert-file", ""),
+    ("key-file", ""),
+    ("listen-metrics-urls", ""),
+    ("peer-cert-allowed-cn", ""),
+    ("peer-cert-allowed-hostname", ""),
+    ("peer-cert-file", ""),
+    ("peer-key-file", ""),
+    ("peer-trusted-ca-file", ""),
+    ("quota-backend-bytes", "0"),
+    ("trusted-ca-file", ""),
+];
+
 const TUNING: &[&str] = &[
     "auth-token-ttl",
     "auto-compaction-mode",
@@ -161,10 +178,25 @@ const TUNING: &[&str] = &[
     "backend-batch-interval",
     "backend-batch-limit",
     "backend-bbolt-freelist-type",
+    "bcrypt-cost",
+    "bootstrap-defrag-threshold-megabytes",
+    "client-cert-file",
+    "client-key-file",
     "compaction-batch-limit",
     "compaction-sleep-interval",
+    "discovery-fallback",
+    "discovery-proxy",
+    "discovery-srv-name",
+    "distributed-tracing-address",
+    "distributed-tracing-instance-id",
+    "distributed-tracing-sampling-rate",
+    "distributed-tracing-service-name",
+    "downgrade-check-time",
     "election-timeout",
+    "enable-distributed-tracing",
     "enable-grpc-gateway",
+    "enable-lease-checkpoint",
+    "enable-lease-checkpoint-persist",
     "enable-log-rotation",
     "enable-pprof",
     "grpc-keepalive-interval",
@@ -174,6 +206,7 @@ const TUNING: &[&str] = &[
     "initial-election-tick-advance",
     "log-format",
     "log-outputs",
+    "log-rotation-config-json",
     "logger",
     "max-concurrent-streams",
     "max-learners",
@@ -181,14 +214,27 @@ const TUNING: &[&str] = &[
     "max-snapshots",
     "max-txn-ops",
     "max-wals",
+    "memory-mlock",
     "metrics",
+    "peer-skip-client-san-verification",
     "pre-vote",
+    "proxy-dial-timeout",
+    "proxy-failure-wait",
+    "proxy-read-timeout",
+    "proxy-refresh-interval",
+    "proxy-write-timeout",
+    "raft-read-timeout",
+    "raft-write-timeout",
+    "self-signed-cert-validity",
     "snapshot-catchup-entries",
     "snapshot-count",
     "socket-reuse-address",
     "socket-reuse-port",
+    "stop-grpc-service-on-defrag",
     "strict-reconfig-check",
+    "txn-mode-write-with-shared-buffer",
     "unsafe-no-fsync",
+    "v2-deprecation",
     "warning-apply-duration",
     "warning-unary-request-duration",
 ];
@@ -206,30 +252,35 @@ const ALWAYS_CHECKED: &str = "a member always verifies its log before it serves,
 const HARMLESS_GATES: [&str; 4] =
     ["InitialCorruptCheck", "CompactHashCheck", "LeaseCheckpoint", "LeaseCheckpointPersist"];
 
-/// Each flag with its remedy.
-const REFUSED: &[(&str, &str)] = &[
-    ("auth-token", "it has no users, so authenticate clients with --trusted-ca-file"),
-    ("auto-tls", "pass --cert-file and --key-file"),
-    ("cipher-suites", "it offers the suites of rustls, so leave the flag out"),
-    ("client-cert-allowed-hostname", OWN_AUTHORITY),
-    ("client-crl-file", REPLACE_AUTHORITY),
-    ("config-file", "pass flags or ETCD_* variables"),
-    ("cors", "authenticate clients with --trusted-ca-file"),
-    ("discovery", LIST_MEMBERS),
-    ("discovery-srv", LIST_MEMBERS),
-    ("enable-v2", "use the v3 API"),
-    ("force-new-cluster", "run the member once with --recover"),
-    ("host-whitelist", "authenticate clients with --trusted-ca-file"),
-    ("peer-auto-tls", "pass --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"),
-    ("peer-cert-allowed-cn", OWN_AUTHORITY),
-    ("peer-cert-allowed-hostname", OWN_AUTHORITY),
-    ("peer-crl-file", REPLACE_AUTHORITY),
-    ("tls-max-version", BOTH_VERSIONS),
-    ("tls-min-version", BOTH_VERSIONS),
-    ("wal-dir", "the log is in --data-dir, so put that directory on the disk for the log"),
+/// Each flag with its default in etcd, and the remedy for all other values.
+const REFUSED: &[(&str, &str, &str)] = &[
+    ("auth-token", "simple", "it has no users, so authenticate clients with --trusted-ca-file"),
+    ("auto-tls", "false", "pass --cert-file and --key-file"),
+    ("cipher-suites", "", "it offers the suites of rustls, so leave the flag out"),
+    ("client-cert-allowed-hostname", "", "give the clients of this cluster their own CA"),
+    ("client-crl-file", "", REPLACE_AUTHORITY),
+    ("config-file", "", "pass flags or ETCD_* variables"),
+    ("cors", "*", AUTHENTICATE),
+    ("discovery", "", LIST_MEMBERS),
+    ("discovery-srv", "", LIST_MEMBERS),
+    ("enable-v2", "false", USE_V3),
+    ("enable-v2v3", "", USE_V3),
+    ("force-new-cluster", "false", "run the member once with --recover"),
+    ("host-whitelist", "*", AUTHENTICATE),
+    ("listen-client-http-urls", "", "each of --listen-client-urls serves both gRPC and JSON"),
+    ("peer-auto-tls", "false", "pass --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"),
+    ("peer-client-cert-file", "", ONE_CERTIFICATE),
+    ("peer-client-key-file", "", ONE_CERTIFICATE),
+    ("peer-crl-file", "", REPLACE_AUTHORITY),
+    ("proxy", "off", "connect clients to the members"),
+    ("tls-max-version", "", BOTH_VERSIONS),
+    ("tls-min-version", "TLS1.2", BOTH_VERSIONS),
+    ("wal-dir", "", "the log is in --data-dir, so put that directory on the disk for the log"),
 ];
 
-const OWN_AUTHORITY: &str = "it trusts every certificate of its CA, so give the cluster its own CA";
+const AUTHENTICATE: &str = "authenticate clients with --trusted-ca-file";
 const REPLACE_AUTHORITY: &str = "replace the CA to lock a certificate out";
 const LIST_MEMBERS: &str = "list the members in --initial-cluster";
+const USE_V3: &str = "use the v3 API";
+const ONE_CERTIFICATE: &str = "issue --peer-cert-file for both servers and clients";
 const BOTH_VERSIONS: &str = "it offers TLS 1.2 and 1.3, so leave the flag out";

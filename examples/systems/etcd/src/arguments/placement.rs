@@ -4,6 +4,7 @@
 //! ids from `--initial-cluster`, and a new member knows the id that `member add` has given it.
 
 use std::path::PathBuf;
+use std::slice;
 
 use clap::{Args, ValueEnum};
 use quorate::NodeId;
@@ -98,7 +99,9 @@ impl Arguments {
         // etcd reads the token only when it bootstraps.
         self.common.join = placement.initial_cluster_state == Some(ClusterState::Existing);
         if stored_id.is_none() && !self.common.join {
-            let token = placement.initial_cluster_token.as_deref();
+            // A member with the default must bootstrap with one that lacks the flag.
+            let token =
+                placement.initial_cluster_token.as_deref().filter(|it| *it != DEFAULT_TOKEN);
             self.cluster = token.map(|token| NodeId::from_name(token).0);
         }
         self.common.id = Some(id);
@@ -114,10 +117,12 @@ impl Placement {
         if self.listen_client_urls.is_empty() {
             self.listen_client_urls.push(Url::plain("localhost:2379"));
         }
-        if self.initial_cluster.is_empty() {
-            let url = self.initial_advertise_peer_urls.clone();
-            let url = url.unwrap_or_else(|| Url::plain("localhost:2380"));
-            self.initial_cluster.push(Peer { name: name.to_owned(), url });
+        let default = Peer { name: "default".to_owned(), url: Url::plain("localhost:2380") };
+        // As in etcd, the default list follows --name. Under the name `default`, it means itself.
+        let is_default = name != default.name && self.initial_cluster == slice::from_ref(&default);
+        if self.initial_cluster.is_empty() || is_default {
+            let url = self.initial_advertise_peer_urls.clone().unwrap_or(default.url);
+            self.initial_cluster = vec![Peer { name: name.to_owned(), url }];
         }
 
         for (position, peer) in self.initial_cluster.iter().enumerate() {
@@ -160,6 +165,8 @@ fn parse_peer(text: &str) -> Result<Peer, &'static str> {
     let (name, url) = text.split_once('=').ok_or("a member looks like n1=http://db-1:2380")?;
     Ok(Peer { name: name.trim().to_owned(), url: url.parse()? })
 }
+
+const DEFAULT_TOKEN: &str = "etcd-cluster";
 
 #[cfg(test)]
 mod tests {

@@ -203,7 +203,7 @@ fn configuration(member: &Member, all: &[Member], home: &Path) -> String {
 
 const LIST: &str = "get configmaps,events,namespaces -o name";
 
-/// The members accept every certificate of their CA, and the tool must do the same.
+/// The members accept every certificate of their CA as an administrator.
 const TOOL_TLS: &str = r#"
 [tls]
 domain = "mini-etcd.internal"
