@@ -218,7 +218,8 @@ fn closing_or_dropping_a_deleted_log_with_unsynced_records_ends() {
 
 #[cfg(unix)]
 #[test]
-fn the_first_write_after_the_move_of_a_log_fails() {
+#[expect(clippy::disallowed_methods, reason = "real files have real time")]
+fn writes_fail_a_millisecond_after_the_move_of_a_log() {
     for is_replaced in [false, true] {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("log");
@@ -229,6 +230,7 @@ fn the_first_write_after_the_move_of_a_log_fails() {
             drop(Wal::open(&path, Config::default()).unwrap());
         }
 
+        std::thread::sleep(std::time::Duration::from_millis(1));
         let outcome = wal.append("lost").unwrap().wait();
         assert!(matches!(outcome, Err(WriteError::NoSegment { .. })), "{outcome:?}");
     }

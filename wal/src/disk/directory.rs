@@ -10,6 +10,7 @@ mod windows;
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_core::{Disk, File};
 #[cfg(unix)]
@@ -69,6 +70,8 @@ struct SystemFile {
     counts_links: bool,
     /// The directory that had the file when it was opened, if the system can identify it.
     folder: Option<FolderId>,
+    /// The time in nanoseconds until which the directory counts as not moved.
+    unmoved_until: AtomicU64,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -331,16 +334,26 @@ impl SystemFile {
     fn new(path: PathBuf, file: fs::File, is_writable: bool) -> Self {
         let counts_links = !system::has_no_links(&file);
         let folder = path.parent().and_then(|folder| FolderId::of(folder).ok());
-        Self { path, file, is_writable, counts_links, folder }
+        Self { path, file, is_writable, counts_links, folder, unmoved_until: AtomicU64::new(0) }
     }
 
     /// Returns whether the directory of the file is certainly no longer at its path.
+    #[expect(clippy::disallowed_methods, reason = "the files of the system are in real time")]
     fn is_moved(&self) -> bool {
+        let now = quorate_core::system::now().as_nanos();
+        if now < self.unmoved_until.load(Ordering::Relaxed) {
+            return false;
+        }
+
         let (Some(opened), Some(path)) = (self.folder, self.path.parent()) else { return false };
-        match FolderId::of(path) {
+        let is_moved = match FolderId::of(path) {
             Ok(present) => present != opened,
             Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        if !is_moved {
+            self.unmoved_until.store(now + MOVE_CHECK_NANOS, Ordering::Relaxed);
         }
+        is_moved
     }
 
     /// Returns the file, if it was opened for writing.
@@ -446,6 +459,9 @@ fn name(path: &Path) -> impl Fn(io::Error) -> io::Error {
         io::Error::new(kind, format!("{}: {error}", path.display()))
     }
 }
+
+/// The pause between two lookups of a directory. One after each sync would add 4 % on a fast disk.
+const MOVE_CHECK_NANOS: u64 = 1_000_000;
 
 #[cfg(all(test, not(loom)))]
 mod tests {
