@@ -218,7 +218,7 @@ impl<O: Observer> CircuitBreaker<O> {
         failed: impl FnOnce(&Result<V, E>) -> bool,
         call: impl FnOnce() -> Result<V, E>,
     ) -> Result<V, Error<E>> {
-        let admitted = Call::new(self, self.admit(&now).map_err(Error::Rejected)?, &now);
+        let mut admitted = Call::new(self, self.admit(&now).map_err(Error::Rejected)?, &now);
         let result = call();
         admitted.end(failed(&result));
         result.map_err(Error::Inner)
@@ -364,6 +364,7 @@ impl<O: Observer> CircuitBreaker<O> {
 
     /// The slow path of `finish`. Most results can be counted without the time, so `now` is lazy:
     /// the first `**now` reads the clock.
+    #[inline(never)]
     fn record_result(
         &self,
         ticket: Ticket,

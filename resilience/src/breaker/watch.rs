@@ -5,7 +5,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::{mem, thread};
+use std::thread;
 
 use quorate_core::Instant;
 
@@ -34,6 +34,7 @@ pub(super) struct Call<'a, O: Observer, N: Copy + Fn() -> Instant> {
     watch: Option<Watch>,
     /// True between two polls. A panic at that time is not the callee's.
     is_suspended: bool,
+    has_ended: bool,
 }
 
 impl SuccessEpoch {
@@ -43,12 +44,16 @@ impl SuccessEpoch {
 
     #[inline]
     pub(super) fn note_success(&self) {
-        let relaxed = Ordering::Relaxed;
-        let current = self.0.load(relaxed);
+        let current = self.0.load(Ordering::Relaxed);
         if current % 2 == 1 {
-            // If this fails, another success has changed the number.
-            _ = self.0.compare_exchange(current, current + 1, relaxed, relaxed);
+            self.end(current);
         }
+    }
+
+    #[cold]
+    fn end(&self, epoch: u64) {
+        // If this fails, another success has changed the number.
+        _ = self.0.compare_exchange(epoch, epoch + 1, Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// Returns the current epoch, which the next success will end.
@@ -89,7 +94,7 @@ impl<O: Observer> CircuitBreaker<O> {
 impl<'a, O: Observer, N: Copy + Fn() -> Instant> Call<'a, O, N> {
     #[inline]
     pub(super) const fn new(breaker: &'a CircuitBreaker<O>, ticket: Ticket, now: N) -> Self {
-        Self { breaker, ticket, now, watch: None, is_suspended: false }
+        Self { breaker, ticket, now, watch: None, is_suspended: false, has_ended: false }
     }
 
     /// Awaits `call`, and begins a watch when it first has to wait.
@@ -111,15 +116,18 @@ impl<'a, O: Observer, N: Copy + Fn() -> Instant> Call<'a, O, N> {
 
     /// Records the result.
     #[inline]
-    pub(super) fn end(self, failed: bool) {
-        // Skip `Drop`, which would record the call again.
-        let this = mem::ManuallyDrop::new(self);
-        this.breaker.finish(this.ticket, this.now, Some(failed));
+    pub(super) fn end(&mut self, failed: bool) {
+        self.has_ended = true;
+        self.breaker.finish(self.ticket, self.now, Some(failed));
     }
 }
 
 impl<O: Observer, N: Copy + Fn() -> Instant> Drop for Call<'_, O, N> {
+    #[inline]
     fn drop(&mut self) {
+        if self.has_ended {
+            return;
+        }
         let has_panicked = thread::panicking() && !self.is_suspended;
         self.breaker.finish_dropped(self.ticket, self.watch, has_panicked, self.now);
     }

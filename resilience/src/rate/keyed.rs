@@ -142,16 +142,31 @@ impl<K: Hash + ?Sized> Keyed<K> {
         cells: u32,
     ) -> Result<u64, KeyedError> {
         let now = pace.ticks(now);
-        // Choose the part by bits in the middle: its hash table uses the lowest and the highest.
-        let part = &self.parts[usize::from(hash.to_le_bytes()[4]) % PARTS];
-        if let Some(arrival) = part.lock().arrival_at(pace, hash, now) {
+        if let Some(arrival) = self.part_of(hash).lock().arrival_at(pace, hash, now) {
             *arrival = pace.take(*arrival, now, cells, 0)?;
             return Ok(*arrival);
         }
+        self.check_new_key(now, hash, pace, cells)
+    }
 
+    /// Chooses by bits in the middle, because a hash table uses the lowest and the highest.
+    #[inline]
+    fn part_of(&self, hash: u64) -> &Mutex<Part> {
+        &self.parts[usize::from(hash.to_le_bytes()[4]) % PARTS]
+    }
+
+    /// The slow path of `check_hash`. `now` is in ticks.
+    #[inline(never)]
+    fn check_new_key(
+        &self,
+        now: u64,
+        hash: u64,
+        pace: Pace,
+        cells: u32,
+    ) -> Result<u64, KeyedError> {
         let next = pace.take(0, now, cells, 0)?;
         self.make_room(now)?;
-        let mut part = part.lock();
+        let mut part = self.part_of(hash).lock();
         if let Some(arrival) = part.arrival_at(pace, hash, now) {
             // Another thread has inserted the same key in the meantime.
             self.count.fetch_sub(1, Ordering::Relaxed);
@@ -235,16 +250,19 @@ impl Part {
     /// fraction of its burst that it has used.
     #[inline]
     fn arrival_at(&mut self, pace: Pace, hash: u64, now: u64) -> Option<&mut u64> {
-        let arrival = self.arrivals.get_mut(&hash)?;
-        if pace.tolerance == self.usual_tolerance && self.tolerances.is_empty() {
-            return Some(arrival);
+        if pace.tolerance != self.usual_tolerance || !self.tolerances.is_empty() {
+            self.set_tolerance(hash, pace.tolerance, now);
         }
+        self.arrivals.get_mut(&hash)
+    }
 
-        let former = self.tolerances.insert(hash, pace.tolerance).unwrap_or(self.usual_tolerance);
-        if former != pace.tolerance {
-            *arrival = now + same_fraction(arrival.saturating_sub(now), former, pace.tolerance);
+    #[cold]
+    fn set_tolerance(&mut self, hash: u64, tolerance: u64, now: u64) {
+        let Some(arrival) = self.arrivals.get_mut(&hash) else { return };
+        let former = self.tolerances.insert(hash, tolerance).unwrap_or(self.usual_tolerance);
+        if former != tolerance {
+            *arrival = now + same_fraction(arrival.saturating_sub(now), former, tolerance);
         }
-        Some(arrival)
     }
 
     /// Removes a key whose arrival has passed. If there is none, this returns a time before which
