@@ -73,13 +73,8 @@ fn setting(name: &str, default: u64) -> Result<u64, String> {
 
 /// The destination of the events is the output of the process.
 async fn print(events: Vec<Event>) -> Result<(), BoxError> {
-    for Event { position, key, payload, .. } in events {
-        writeln!(
-            io::stdout(),
-            "event {position}: order {} {}",
-            key.escape_ascii(),
-            payload.escape_ascii()
-        )?;
+    for Event { key, payload, .. } in events {
+        writeln!(io::stdout(), "event: order {} {}", key.escape_ascii(), payload.escape_ascii())?;
     }
     Ok(())
 }

@@ -59,6 +59,8 @@ async fn a_missing_right_to_delete_or_a_lock_is_a_problem_that_names_its_cure() 
     server.lock_objects();
     let locked = problems(server.url("quorate")).await;
     assert!(locked.contains("without versioning and Object Lock"), "{locked}");
+    let left = server.curl("GET", "").unwrap();
+    assert_eq!(left.matches("quorate/probes/").count(), 2, "only those of the first key: {left}");
 }
 
 #[tokio::test]
@@ -133,6 +135,7 @@ async fn a_log_works_if_missing_keys_are_denied_and_checksums_are_demanded() {
 }
 
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the agent is a real server")]
 async fn a_request_for_credentials_that_hangs_is_repeated() {
     let Some(server) = server() else { return };
     let agent = TcpListener::bind("127.0.0.1:0").unwrap();

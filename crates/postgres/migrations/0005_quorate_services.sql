@@ -7,7 +7,7 @@ insert into "quorate".quorate_version values (2) on conflict do nothing;
 -- The services that use this schema. There are several only if they have adopted it.
 create table if not exists "quorate".services (
     name text primary key,
-    -- Set by an adoption. Until then, the schema may have idempotency keys of 0.1.
+    -- Set by an adoption. Unhashed idempotency keys of 0.1 may exist until this time.
     former_keys_until timestamptz
 );
 
@@ -25,15 +25,15 @@ alter table "quorate".lineage
     add column if not exists announced text check (announced in ('move', 'restore'));
 
 -- A restore of only the data keeps the table. Unlike pg_repack, it fires this trigger.
-create or replace function "quorate".forget_table() returns trigger language plpgsql as $$
+create or replace function "quorate".clear_table_identity() returns trigger language plpgsql as $$
 begin
     new.table_identity := null;
     return new;
 end
 $$;
-drop trigger if exists forget_table on "quorate".lineage;
-create trigger forget_table before insert on "quorate".lineage
-    for each row execute function "quorate".forget_table();
+drop trigger if exists clear_table_identity on "quorate".lineage;
+create trigger clear_table_identity before insert on "quorate".lineage
+    for each row execute function "quorate".clear_table_identity();
 
 -- Gives an event its final id during the commit, while its transaction still holds its row locks.
 -- Events therefore have the order of the changes, whether they were published before or after them.
@@ -49,7 +49,7 @@ begin
 end
 $$;
 drop trigger if exists order_by_commit on "quorate".outbox;
--- Restored events are older than their statement, and keep their ids.
+-- The condition skips restored events, whose `published_at` is in the past.
 create constraint trigger order_by_commit after insert on "quorate".outbox initially deferred
     for each row when (new.published_at = statement_timestamp())
     execute function "quorate".order_by_commit();

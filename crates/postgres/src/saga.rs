@@ -24,9 +24,9 @@
 //!
 //! # Failovers and restores
 //!
-//! After the restore of a dump or a base backup, and after a point-in-time recovery, the replicas
-//! park the open sagas, because they may have been compensated since. A failover and maintenance
-//! park nothing. A restored disk snapshot looks like a crash, so announce it as `docs/operating.md`
+//! After the restore of a dump or a point-in-time recovery, the replicas park the open sagas,
+//! because they may have been compensated since. A failover and maintenance park nothing. A
+//! restored copy of the files looks like a crash, so announce each restore as `docs/operating.md`
 //! in the repository shows.
 //!
 //! An asynchronous standby or a backup lacks the latest commits. A step whose result was lost runs

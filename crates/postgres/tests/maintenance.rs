@@ -1,5 +1,6 @@
 //! Which changes of the server park the open sagas: restores do, maintenance and failovers do not.
 
+use quorate_harness::guide;
 use quorate_postgres::saga::{Outcome, SagaId, Sagas};
 
 use crate::lab::{Lab, done, holds_soon, soon};
@@ -121,8 +122,20 @@ async fn an_announced_move_covers_one_dump() {
 #[tokio::test]
 async fn an_announced_restore_parks_the_open_sagas() {
     let Some(lab) = with_open_saga(&[]).await else { return };
-    lab.run("update quorate.lineage set announced = 'restore'").await;
+    // A command in the backup must not resume the saga.
+    lab.run("update quorate.open_sagas set command = 'retry'; truncate quorate.lineage").await;
+    lab.run(&guide::block_with("'restore'").replace("quorate_shop", "quorate")).await;
     assert_parked(&lab).await;
+}
+
+#[tokio::test]
+async fn a_parked_saga_keeps_its_reason_through_a_restore() {
+    let Some(lab) = with_open_saga(&[]).await else { return };
+    lab.run("update quorate.saga_queue set is_parked = true, last_error = 'declined'").await;
+    lab.run("update quorate.lineage set announced = 'restore'").await;
+    lab.replica(|_| {}).await;
+    let reason = lab.show("select last_error from quorate.open_sagas").await;
+    assert!(reason.contains("restored") && reason.ends_with("parked before: declined"), "{reason}");
 }
 
 #[tokio::test]

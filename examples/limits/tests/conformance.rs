@@ -68,6 +68,12 @@ async fn a_bucket_of_version_1_keeps_its_debt() {
     let limiter = limiter(RedisStore::from_url(&server.url()).unwrap(), 3);
     limiter.check("ada").await.unwrap();
     assert!(limiter.check("ada").await.is_err());
+
+    // Long after the upgrade, no key is sent in the clear any more.
+    command::<()>(&server, &["SET", "quorate:limit:since", "1"]);
+    command::<()>(&server, &["SET", "quorate:limit:1:17280000000000:3:3:api:bob", &two_cells]);
+    let later = crate::stores::limiter(RedisStore::from_url(&server.url()).unwrap(), 3);
+    later.check_n("bob", 3).await.unwrap();
 }
 
 /// `swap` stores a bucket under a key, and returns the former one.

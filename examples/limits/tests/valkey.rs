@@ -86,7 +86,7 @@ async fn a_ping_tests_each_right_of_the_guide_and_no_key_is_stored_in_the_clear(
     let limiter = || limiter(RedisStore::from_url(&url).unwrap(), 10);
     command::<()>(&server, &rights);
     limiter().check("ada@example.org").await.unwrap();
-    let [key]: [String; 1] = command(&server, &["KEYS", "*"]);
+    let [key]: [String; 1] = command(&server, &["KEYS", "quorate:limit:[12]:*"]);
     assert!(!key.contains("example"), "{key}");
 
     for right in rights.iter().filter(|word| word.starts_with('+')) {
@@ -103,7 +103,7 @@ async fn a_corrupt_bucket_is_replaced() {
     let Some(server) = Server::start() else { return };
     let limiter = limiter(RedisStore::from_url(&server.url()).unwrap(), 10);
     limiter.check("ada").await.unwrap();
-    let [key]: [String; 1] = command(&server, &["KEYS", "*"]);
+    let [key]: [String; 1] = command(&server, &["KEYS", "quorate:limit:[12]:*"]);
 
     for write in ["SET", "LPUSH"] {
         command::<()>(&server, &["DEL", &key]);

@@ -56,7 +56,7 @@ fn one_key_at_two_replicas_places_one_order() {
     // The first event shows that the first replica has the relay.
     let a = &first.port;
     assert_eq!(shell(&format!("order {a} sold-out 500")), "order 1\n202\n");
-    assert_eq!(first.line(), "event 1: order 1 placed");
+    assert_eq!(first.line(), "event: order 1 placed");
     let second = Replica::start(&server, &[]);
     let b = &second.port;
 
@@ -72,7 +72,7 @@ fn one_key_at_two_replicas_places_one_order() {
         );
     }
     assert_eq!(shell(&format!("curl 127.0.0.1:{a}/orders/3")), "no such order\n");
-    for line in ["event 2: order 2 placed", "event 3: order 2 reserved", "event 4: order 2 paid"] {
+    for line in ["event: order 2 placed", "event: order 2 reserved", "event: order 2 paid"] {
         assert_eq!(first.line(), line);
     }
 
@@ -81,9 +81,7 @@ fn one_key_at_two_replicas_places_one_order() {
     assert_eq!(first.process.read_line().unwrap_err().kind(), ErrorKind::UnexpectedEof);
     let refused = shell(&format!("order {b} dear 50; curl 127.0.0.1:{b}/orders/3"));
     assert_eq!(refused, "order 3\n202\nundone because of \"the balance is too low\"\n");
-    for line in
-        ["event 5: order 3 placed", "event 6: order 3 reserved", "event 7: order 3 released"]
-    {
+    for line in ["event: order 3 placed", "event: order 3 reserved", "event: order 3 released"] {
         assert_eq!(second.line(), line);
     }
     assert_eq!(query(&server, "select count, balance from stock, accounts"), "98|90");

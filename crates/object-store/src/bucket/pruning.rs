@@ -1,4 +1,4 @@
-//! Deletes the versions that commits and renewals replace in a bucket with versioning.
+//! In a bucket with versioning, deletes the previous version after each commit and each renewal.
 //!
 //! A manifest or a lease is replaced many times per second. Each kept version costs its storage,
 //! and MinIO rewrites all versions of a key at each write.
@@ -39,13 +39,14 @@ pub(crate) struct Versions {
     store: AmazonS3,
     prefix: Path,
     options: ClientOptions,
+    scratch_key: String,
     /// Set once the server is known to delete only the named version.
     client: OnceCell<HttpClient>,
     slots: Arc<Semaphore>,
     refusal: Mutex<Option<Refusal>>,
 }
 
-/// The last permanent error of a deletion.
+/// The last error that pauses the deletions.
 struct Refusal {
     at: Instant,
     error: Error,
@@ -82,7 +83,7 @@ impl Store for Pruning {
         let attempt = async move {
             let response = self.objects.call(request, activity).await?;
             if let (Response::Written(written), Some((key, id))) = (&response, replaced)
-                && id != REUSED_VERSION
+                && id != NULL_VERSION
                 && written.generation.as_ref() != Some(&id)
             {
                 self.prune(key, id).await;
@@ -109,6 +110,7 @@ impl Versions {
             store,
             prefix,
             options,
+            scratch_key: probe::new_key(),
             client: OnceCell::new(),
             slots: Arc::new(Semaphore::new(DELETIONS_MAX)),
             refusal: Mutex::new(None),
@@ -126,38 +128,48 @@ impl Versions {
             let client = self.client.get_or_try_init(|| self.check_server()).await?;
             self.send_delete(client, &self.path_of(key)?, version).await
         };
-        match tokio::time::timeout(TIMEOUT, deletion).await {
-            Ok(Ok(())) => *self.refusal.lock() = None,
-            Ok(Err(error)) => {
-                driver::warn(&error);
-                if error.is_permanent() {
-                    *self.refusal.lock() = Some(Refusal { at: system::now(), error });
-                }
-            }
-            Err(_) => driver::warn(&Error::unavailable("no answer to the deletion of a version")),
+        let result = tokio::time::timeout(TIMEOUT, deletion).await;
+        let result = result.unwrap_or_else(|_| Err(Error::unavailable("no answer to a deletion")));
+        let Err(error) = result else {
+            *self.refusal.lock() = None;
+            return;
+        };
+
+        driver::warn(&error);
+        // Each check writes two versions, so any failure of it causes a pause.
+        if error.is_permanent() || !self.client.initialized() {
+            *self.refusal.lock() = Some(Refusal { at: system::now(), error });
         }
     }
 
-    /// A server that ignores the version in a request would delete the manifest itself. So the
-    /// first deletion concerns an object of its own.
+    /// A server that ignores the version in a request would delete the manifest itself. So this
+    /// tests a deletion on a scratch object.
     async fn check_server(&self) -> Result<HttpClient, Error> {
         let client = ReqwestConnector::default().connect(&self.options).map_err(explain)?;
-        let path = self.path_of(&probe::new_key())?;
-        let first = self.store.put(&path, "first".into()).await.map_err(explain)?;
-        let second = self.store.put(&path, "second".into()).await.map_err(explain)?;
+        let path = self.path_of(&self.scratch_key)?;
+        let checked = self.check_deletion(&client, &path).await;
+        if checked.is_err() {
+            // The lifecycle rule expires only versions that are no longer current.
+            _ = self.store.delete(&path).await;
+        }
+        checked.map(|()| client)
+    }
+
+    async fn check_deletion(&self, client: &HttpClient, path: &Path) -> Result<(), Error> {
+        let first = self.store.put(path, "first".into()).await.map_err(explain)?;
+        let second = self.store.put(path, "second".into()).await.map_err(explain)?;
         let Some((first, second)) = first.version.zip(second.version) else {
             return Err(Error::unavailable("versioning has been turned off"));
         };
 
-        self.send_delete(&client, &path, &first).await?;
-        match self.store.get(&path).await {
-            Ok(_) => self.send_delete(&client, &path, &second).await?,
+        self.send_delete(client, path, &first).await?;
+        match self.store.get(path).await {
+            Ok(_) => self.send_delete(client, path, &second).await,
             Err(error) if proves_absence(&error) => {
-                return Err(Error::Unsupported { reason: "deletes more than the named version" });
+                Err(Error::Unsupported { reason: "deletes more than the named version" })
             }
-            Err(error) => return Err(explain(error)),
+            Err(error) => Err(explain(error)),
         }
-        Ok(client)
     }
 
     async fn send_delete(
@@ -191,7 +203,7 @@ impl Versions {
 
 /// The id of an object that was written without versioning. A later write may get it again, and a
 /// late deletion would then hit the current object.
-const REUSED_VERSION: &str = "null";
+const NULL_VERSION: &str = "null";
 
 /// The concurrent deletions. Further versions stay, so that a slow store does not pile up tasks.
 const DELETIONS_MAX: usize = 64;

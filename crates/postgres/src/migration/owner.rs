@@ -7,7 +7,6 @@
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::{Catalog, quote};
-use crate::config::seconds;
 use crate::{Config, Error};
 
 /// A schema of this crate, as far as the role may read it.
@@ -17,7 +16,7 @@ struct Schema {
 }
 
 impl Catalog {
-    /// Fails unless the service owns the schema, or may become an owner.
+    /// Registers the service as an owner of the schema, or fails if it is unclear whose rows exist.
     pub(super) async fn claim(
         &self,
         tx: &mut PgConnection,
@@ -29,26 +28,27 @@ impl Catalog {
             return Ok(());
         }
 
-        let mut is_taken = !owners.is_empty();
+        let mut needs_adoption = !owners.is_empty();
         let mut others = Schema::list(tx).await?;
         if let Some(own) = others.extract_if(.., |schema| schema.name == config.schema).next() {
-            is_taken = is_taken || own.has_data(tx).await?;
+            needs_adoption = needs_adoption || own.has_data(tx).await?;
         }
 
-        if is_taken && !config.adopts {
+        if needs_adoption && !config.adopts {
             return Err(Error::NotAdopted { schema: config.schema.clone() });
         }
-        if !is_taken && !config.starts_empty {
+        if !needs_adoption && !config.starts_empty {
             for other in others {
-                if other.may_be_of_any_service(tx).await? {
+                if other.may_hold_our_rows(tx).await? {
                     return Err(Error::OtherSchema { schema: other.name });
                 }
             }
         }
 
         if !is_read_only {
-            let insert = sqlx::query(self.sql(ADD_OWNER)).bind(&config.service).bind(is_taken);
-            insert.bind(seconds(config.key_retention)).execute(tx).await?;
+            let insert =
+                sqlx::query(self.sql(ADD_OWNER)).bind(&config.service).bind(needs_adoption);
+            insert.execute(tx).await?;
         }
         Ok(())
     }
@@ -60,8 +60,9 @@ impl Schema {
         Ok(rows.into_iter().map(|(name, tables)| Self { name, tables }).collect())
     }
 
-    /// An adopted schema counts too, because further services may have shared it.
-    async fn may_be_of_any_service(&self, tx: &mut PgConnection) -> Result<bool, Error> {
+    /// Returns whether the schema has data but no owner, or has been adopted. In the second case,
+    /// further services may have shared it.
+    async fn may_hold_our_rows(&self, tx: &mut PgConnection) -> Result<bool, Error> {
         if self.has_row(tx, "services", "former_keys_until is not null").await? {
             return Ok(true);
         }
@@ -107,7 +108,7 @@ const DATA_TABLES: [&str; 9] = [
 
 const OWNERS: &str = "select name from {schema}.services";
 
-/// A schema that the role may not read cannot have the rows of its service.
+/// Skips the schemas that this role may not read, because it cannot have used them.
 const SCHEMAS: &str = "
     select nspname::text, array_agg(relname::text)
     from pg_class c join pg_namespace n on n.oid = relnamespace
@@ -116,13 +117,13 @@ const SCHEMAS: &str = "
         and has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select')
     group by nspname order by nspname";
 
-/// The retention from now on covers replicas of 0.1 that still run.
+/// `$2` says whether this is an adoption.
 const ADD_OWNER: &str = "
     insert into {schema}.services (name, former_keys_until)
     values ($1, case when $2 then greatest(
         (select max(expires_at) from {schema}.keys),
         (select max(expires_at) from {schema}.responses),
-        statement_timestamp() + make_interval(secs => $3)
+        statement_timestamp()
     ) end)
     on conflict (name) do nothing";
 

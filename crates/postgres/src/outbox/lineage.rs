@@ -2,7 +2,7 @@
 //!
 //! A failover or a restore can roll back the position counter. Consumers would then drop new events
 //! as duplicates. A restored disk snapshot leaves no sign of that loss. So a relay raises the
-//! counter to the clock unless it has watched the same counter on the same run of the server.
+//! counter to the Unix time in microseconds when it takes over, and after the server restarts.
 
 use sqlx::Row as _;
 
@@ -19,7 +19,7 @@ pub(super) struct Counter {
 pub(super) struct Locked {
     /// Numbering continues after its position.
     pub(super) counter: Counter,
-    /// The stored position, if the database may have gone back since the relay has last seen it.
+    /// The position before a jump. It is `None` at a takeover, whose jump is not reported.
     pub(super) jumps_from: Option<i64>,
 }
 

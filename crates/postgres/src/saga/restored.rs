@@ -1,15 +1,16 @@
 //! Parks the open sagas after a restore, because they may have ended since the backup.
 //!
-//! The single row of `lineage` describes the table and the server on which it was written. Whenever
-//! the row, the server or its run has changed, [`check`] decides what has happened:
+//! The single row of `lineage` describes the table and the server on which it was written. After
+//! that row is rewritten or the server restarts, [`check`] decides what has happened. An operator
+//! can override this table with the column `announced`.
 //!
-//! | sign | event | restore |
+//! | sign | event | parks? |
 //! |---|---|---|
 //! | the row is rewritten in the same table | `pg_repack` | no |
-//! | the row is rewritten in a new table, or inserted again | a dump | yes |
+//! | the row is in a new table, or its insert fires the trigger | a restored dump | yes |
 //! | the same, but a subscription fills the table | logical replication | no |
-//! | a later timeline, on a server that has streamed WAL without a target | a failover | no |
-//! | any other later timeline | point-in-time recovery, a base backup | yes |
+//! | a later timeline, on a promoted standby without a recovery target | a failover | no |
+//! | any other later timeline | a recovery from archived WAL | yes |
 //!
 //! `lineage.began_at` is the time at which a restore was noticed, or the schema was created. A saga
 //! that was submitted earlier must have been restored. Parking sets its fencing token to that time
@@ -19,7 +20,7 @@
 //! may have created an empty schema before it. A running replica notices the restore only at its
 //! next load or search, so it also parks the few sagas that were submitted in between.
 //!
-//! Rows that are copied into a schema older than their sagas look like any others.
+//! Sagas are not detected if they are copied into a schema that existed before their submission.
 
 use sqlx::{PgConnection, Row as _};
 
@@ -44,14 +45,14 @@ pub(crate) async fn check(catalog: &Catalog, tx: &mut PgConnection) -> sqlx::Res
     };
     let timeline = Timeline::read(tx).await?;
     let recorded: Option<i64> = row.try_get("timeline")?;
-    let is_recovered = timeline
+    let is_from_archive = timeline
         .as_ref()
         .zip(recorded)
         .is_some_and(|(timeline, recorded)| timeline.number > recorded && !timeline.was_standby);
 
     let is_restored = match row.try_get::<Option<&str>, _>("announced")? {
         Some(announced) => announced == "restore",
-        None => is_recovered || row.try_get("is_from_dump")?,
+        None => is_from_archive || row.try_get("is_from_dump")?,
     };
     sqlx::query(catalog.sql(RECORD))
         .bind(row.try_get::<&str, _>("identity")?)
@@ -63,8 +64,8 @@ pub(crate) async fn check(catalog: &Catalog, tx: &mut PgConnection) -> sqlx::Res
     if is_restored { park(catalog, tx).await } else { Ok(()) }
 }
 
-/// Inserts the row of `lineage` after a truncation, and checks it. Fails during a parallel restore,
-/// which may fill this table after those of the sagas.
+/// Inserts the row of `lineage` after a truncation, and checks it. This fails on purpose during a
+/// parallel restore, which may fill this table after those of the sagas.
 pub(crate) async fn seed_and_check(catalog: &Catalog, tx: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query(catalog.sql(SEED)).execute(&mut *tx).await?;
     check(catalog, tx).await
@@ -82,7 +83,10 @@ pub(super) async fn park(catalog: &Catalog, tx: &mut PgConnection) -> sqlx::Resu
 ///
 /// This also runs [`check`] on an idle replica. A failover must be recorded before the new primary
 /// restarts, because nothing then shows that it was a standby.
-pub(super) async fn search(link: &mut Link, context: &Context) -> sqlx::Result<Option<String>> {
+pub(super) async fn check_and_report(
+    link: &mut Link,
+    context: &Context,
+) -> sqlx::Result<Option<String>> {
     let mut tx = link.begin().await?;
     check(context.database.catalog(), tx.connection()).await?;
     let count = tx.query_scalar(COUNT_PARKED).bind(stored_hashes(&context.rules)).bind(REASON);
@@ -114,8 +118,8 @@ fn is_refusal(error: &sqlx::Error) -> bool {
     ["0A", "42", "55"].iter().any(|class| sqlstate(error).starts_with(class))
 }
 
-const REASON: &str = "the database was restored: compare the saga with its services, and then retry, cancel or \
-     abandon it";
+const REASON: &str = "the database was restored: compare the saga with its services, and then \
+                      retry, cancel or abandon it";
 
 /// The number comes from the name of the current WAL file, because the control file is stale until
 /// the next checkpoint. A recovery target stays visible until the server restarts.
@@ -128,17 +132,18 @@ const TIMELINE: &str = "
                 'recovery_target_xid'));
     release timeline";
 
-/// `written_by` is a 64-bit transaction id, and `xmin` has only its low 32 bits. The second
-/// migration sets it to 0 if it finds the row of a newer schema.
+/// `written_by` is a 64-bit transaction id, and `xmin` has only its low 32 bits. The value 0 means
+/// that an older dump was restored over this schema.
 ///
-/// The row type is created with the table, and no maintenance rewrites it. Its `xmin` tells it from
-/// a type with the same oid on another server.
+/// The oid and the `xmin` of its row type identify the table. A restore changes them, and
+/// `pg_repack` does not.
 const LOCK_IF_STALE: &str = "
     select announced, timeline, identity,
-        written_by = 0 or l.xmin::text::bigint <> written_by % 4294967296
+        written_by = 0 or (
+            l.xmin::text::bigint <> written_by % 4294967296
             and table_identity is distinct from identity
             and not exists (select from pg_subscription_rel where srrelid = l.tableoid)
-            as is_from_dump
+        ) as is_from_dump
     from {schema}.lineage l, lateral (
         select t.oid || ' ' || t.xmin::text as identity
         from pg_class c join pg_type t on t.oid = c.reltype where c.oid = l.tableoid
@@ -157,7 +162,8 @@ const RECORD: &str = "
 pub(crate) const NOTE_CREATION: &str = "
     update {schema}.lineage set written_by = default, began_at = clock_timestamp()";
 
-/// A saga that is locked now is parked when it is next loaded.
+/// A saga that is locked now is parked when it is next loaded. A command from the backup is
+/// dropped, because it would resume the saga without a review.
 const PARK: &str = "
     with began as (
         select began_at, (extract(epoch from began_at) * 1000000)::bigint as token
@@ -165,14 +171,15 @@ const PARK: &str = "
     )
     update {schema}.saga_queue
     set owner = null, run_at = null, token = (select token from began), is_parked = true,
-        last_error = $1
+        last_error = concat_ws('; parked before: ', $1, case when is_parked then last_error end),
+        command = null
     where id = any(array(
         select q.id from {schema}.saga_queue q join {schema}.sagas s on s.id = q.id, began
         where s.submitted_at < began.began_at and q.token < began.token
         for no key update of q skip locked))";
 
-/// Names all columns of the index, so that it reads only sagas without a time to run.
+/// The test of `is_suspect` is always true. It lets the index filter on `run_at`.
 const COUNT_PARKED: &str = "
     select count(*) from {schema}.saga_queue
     where definition = any($1) and is_suspect in (false, true) and run_at is null
-        and last_error = $2";
+        and left(last_error, length($2)) = $2";

@@ -233,7 +233,8 @@ impl Runner {
 
         if self.now() >= self.next_search {
             self.next_search = self.now() + SEARCH_INTERVAL.min(self.lease);
-            let restored = database.with_timeout(restored::search(link, &context)).await?;
+            let restored =
+                database.with_timeout(restored::check_and_report(link, &context)).await?;
             let orphans = database.with_timeout(orphans::mark(link, &context)).await?;
             self.stuck_sagas = restored.or(orphans);
         }

@@ -36,7 +36,8 @@ impl MemberName {
             Self::Any => true,
             Self::Common(name) => common_name(der).as_ref() == Some(name),
             Self::Host(host) => {
-                ParsedCertificate::try_from(der).and_then(|it| verify_server_name(&it, host)).is_ok()
+                let certificate = ParsedCertificate::try_from(der);
+                certificate.and_then(|it| verify_server_name(&it, host)).is_ok()
             }
             Self::Wildcard(wildcard) => alternative_names(der).iter().any(|name| {
                 matches!(name, GeneralName::DNSName(name) if name.eq_ignore_ascii_case(wildcard))

@@ -19,7 +19,8 @@ use crate::sync::Mutex;
 /// server is down, and follows a failover.
 ///
 /// A request is one `EVALSHA`. The script is loaded again if the server has lost it. The user needs
-/// the ACL `~quorate:limit:* +evalsha +script|load +time +mget +set`.
+/// the ACL `~quorate:limit:* +evalsha +script|load +time +mget +set`, and `+select` for a database
+/// other than 0.
 ///
 /// # Format
 ///
@@ -27,8 +28,9 @@ use crate::sync::Mutex;
 /// Its value has the fields of [`Bucket`](super::Bucket) in decimal, with spaces between them. A
 /// missing tolerance counts as 0. The key expires a second after the bucket is full.
 ///
-/// Version 1 has the key in the clear, after `quorate:limit:1:`. A missing bucket that takes more
-/// than a minute to refill is looked up there, which costs two more requests.
+/// Release 0.1 has stored the key in the clear, after `quorate:limit:1:`. A missing bucket is
+/// looked up there, with two more requests, until all those of its quota have expired. The key
+/// `quorate:limit:since` has the time of the first connection for that.
 ///
 /// # Examples
 ///
@@ -48,13 +50,13 @@ pub struct RedisStore(Arc<Link>);
 
 /// A connection that is opened on demand.
 struct Link {
-    connect: Box<dyn Fn() -> BoxFuture<'static, RedisResult<Connection>> + Send + Sync>,
-    connection: Mutex<Option<Connection>>,
-    connecting: Flight<(), Result<Connection, StoreError>>,
+    connect: Box<dyn Fn() -> BoxFuture<'static, RedisResult<SendRequest>> + Send + Sync>,
+    connection: Mutex<Option<SendRequest>>,
+    connecting: Flight<(), Result<SendRequest, StoreError>>,
 }
 
 /// Sends a request on a connection of any type.
-type Connection = Arc<dyn Fn(&Request) -> BoxFuture<'_, RedisResult<Grant>> + Send + Sync>;
+type SendRequest = Arc<dyn Fn(&Request) -> BoxFuture<'_, RedisResult<Grant>> + Send + Sync>;
 
 impl RedisStore {
     /// Makes a store for a URL such as `redis://user:password@host:6379/0`.
@@ -91,9 +93,9 @@ impl RedisStore {
         F: Future<Output = RedisResult<C>> + Send + 'static,
         C: ConnectionLike + Clone + Send + Sync + 'static,
     {
-        let connect = move || -> BoxFuture<'static, RedisResult<Connection>> {
+        let connect = move || -> BoxFuture<'static, RedisResult<SendRequest>> {
             let connecting = connect();
-            Box::pin(async { Ok(erase(connecting.await?)) })
+            Box::pin(async { prepare(connecting.await?).await })
         };
         let connection = Mutex::new(None);
         Self(Arc::new(Link {
@@ -136,49 +138,49 @@ impl fmt::Debug for RedisStore {
 }
 
 impl Link {
-    async fn reconnect(&self) -> Result<Connection, StoreError> {
+    async fn reconnect(&self) -> Result<SendRequest, StoreError> {
         let connection = (self.connect)().await.map_err(explain)?;
         self.replace(Some(Arc::clone(&connection)));
         Ok(connection)
     }
 
-    fn replace(&self, connection: Option<Connection>) {
+    fn replace(&self, connection: Option<SendRequest>) {
         // Dropping a connection wakes its task, so drop it after the lock is released.
         let former = std::mem::replace(&mut *self.connection.lock(), connection);
         drop(former);
     }
 }
 
-fn erase(connection: impl ConnectionLike + Clone + Send + Sync + 'static) -> Connection {
-    Arc::new(move |request| Box::pin(run_script(connection.clone(), request)))
+async fn prepare(
+    mut connection: impl ConnectionLike + Clone + Send + Sync + 'static,
+) -> RedisResult<SendRequest> {
+    let since_seconds = SINCE.key("quorate:limit:since").invoke_async(&mut connection).await?;
+    Ok(Arc::new(move |request| Box::pin(run_script(connection.clone(), since_seconds, request))))
 }
 
-async fn run_script(mut connection: impl ConnectionLike, request: &Request) -> RedisResult<Grant> {
+async fn run_script(
+    mut connection: impl ConnectionLike,
+    since_seconds: u64,
+    request: &Request,
+) -> RedisResult<Grant> {
     if request.cells == 0 {
-        // A ping tests this right too, which is needed only once the server has lost the script.
+        // A ping also loads the script, to test the right `script|load`.
         SCRIPT.load_async(&mut connection).await?;
     }
 
     let hash = Bytes::copy_from_slice(&Sha256::digest(&request.key));
-    let key = format!("quorate:limit:2:{hash:x}");
-    let invocation = || {
-        let mut invocation = SCRIPT.key(&key);
-        invocation.arg(request.cells).arg(request.interval).arg(request.tolerance);
-        invocation
-    };
-
-    // Without a further argument, the script answers nil for a missing bucket.
-    let mut former = Vec::new();
-    if request.tolerance > FORMER_TOLERANCE_MIN {
-        if let Some((cells, debt)) = invocation().invoke_async(&mut connection).await? {
-            return Ok(Grant { cells, debt });
-        }
-        let mut read = redis::cmd("MGET");
-        read.arg([b"quorate:limit:1:", &request.key[..]].concat());
-        let (stored,): (Option<Vec<u8>>,) = read.query_async(&mut connection).await?;
-        former = stored.unwrap_or_default();
+    let mut invocation = SCRIPT.key(format!("quorate:limit:2:{hash:x}"));
+    invocation.arg(request.cells).arg(request.interval).arg(request.tolerance).arg(since_seconds);
+    if let Some((cells, debt)) = invocation.invoke_async(&mut connection).await? {
+        return Ok(Grant { cells, debt });
     }
-    let (cells, debt) = invocation().arg(former).invoke_async(&mut connection).await?;
+
+    // The bucket is missing, and release 0.1 may have stored one.
+    let mut read = redis::cmd("MGET");
+    read.arg([b"quorate:limit:1:", &request.key[..]].concat());
+    let (old_bucket,): (Option<Vec<u8>>,) = read.query_async(&mut connection).await?;
+    invocation.arg(old_bucket.unwrap_or_default());
+    let (cells, debt) = invocation.invoke_async(&mut connection).await?;
     Ok(Grant { cells, debt })
 }
 
@@ -188,8 +190,8 @@ fn is_from_replica(error: &RedisError) -> bool {
         || error.detail().is_some_and(|detail| detail.contains("READONLY"))
 }
 
-/// Leaves out the text of the server, which may quote a password or a key. All answers that are not
-/// listed may pass, such as `LOADING`, `BUSY`, `OOM`, `NOREPLICAS`, `TRYAGAIN` and `CLUSTERDOWN`.
+/// Leaves out the text of the server, which may quote a password or a key. Errors that are not
+/// listed count as temporary, such as `LOADING`, `BUSY`, `OOM`, `NOREPLICAS` and `CLUSTERDOWN`.
 fn explain(error: RedisError) -> StoreError {
     let unavailable = |reason: &str| StoreError::Unavailable { reason: reason.into() };
     let misconfigured = |reason: &str| StoreError::Misconfigured { reason: reason.into() };
@@ -222,6 +224,7 @@ fn explain(error: RedisError) -> StoreError {
 }
 
 static SCRIPT: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("take.lua")));
+static SINCE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("since.lua")));
 
 /// The texts after the general code `ERR` that show a wrong setup.
 const REFUSALS: [&str; 6] = [
@@ -232,6 +235,3 @@ const REFUSALS: [&str; 6] = [
     "SELECT is not allowed",
     "NOPERM",
 ];
-
-/// One minute in ticks. A bucket of version 1 that refills faster is full soon after the upgrade.
-const FORMER_TOLERANCE_MIN: u64 = 12_000_000_000;

@@ -3,23 +3,27 @@ local TICKS_PER_MICRO = 200
 local wanted = tonumber(ARGV[1])
 local interval = tonumber(ARGV[2])
 local tolerance = tonumber(ARGV[3])
+local since_seconds = tonumber(ARGV[4])
+local old_bucket = ARGV[5]
 
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 
 -- MGET takes a value of another type as missing. An error would be an outage for all keys.
-local stored = redis.call('MGET', KEYS[1])[1] or ARGV[4]
--- The caller then reads the bucket of version 1, and passes it as that argument.
-if not stored then return nil end
-local updated_at, old_debt, old_tolerance = string.match(stored, '^(%d+) (%d+) ?(%d*)$')
+local stored = redis.call('MGET', KEYS[1])[1] or old_bucket
+if not stored and now < (since_seconds + 1) * 1000000 + tolerance / TICKS_PER_MICRO then
+    -- A bucket of release 0.1 may still have a debt. The caller reads it, and repeats the request.
+    return nil
+end
+local updated_at, old_debt, old_tolerance = string.match(stored or '', '^(%d+) (%d+) ?(%d*)$')
 local debt = 0
 if updated_at then
     local refilled = math.max(now - updated_at, 0) * TICKS_PER_MICRO
-    local former = tonumber(old_tolerance) or 0
-    if former == 0 then former = tolerance end
-    debt = math.max(math.min(tonumber(old_debt), former) - refilled, 0)
+    local stored_tolerance = tonumber(old_tolerance) or 0
+    if stored_tolerance == 0 then stored_tolerance = tolerance end
+    debt = math.max(math.min(tonumber(old_debt), stored_tolerance) - refilled, 0)
     -- Only after a change of the quota, this can be a few ticks off.
-    debt = math.min(math.ceil(debt * (tolerance / former)), tolerance)
+    debt = math.min(math.ceil(debt * (tolerance / stored_tolerance)), tolerance)
 end
 
 -- Without its remainder, the division is exact.
