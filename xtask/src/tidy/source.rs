@@ -42,6 +42,8 @@ fn check_line(name: &str, at: usize, line: &str, findings: &mut Vec<String>) {
     if !line.is_ascii() {
         findings.push(format!("{name}:{at}: not ASCII"));
     }
+    // PostgreSQL has named this function.
+    let line = line.replace("pg_postmaster_start_time", "");
     // Comparisons implement traits of other libraries, whose names may have these words.
     let is_free = name.ends_with("tidy/source.rs") || name.starts_with("benches/peers/");
     for (word, instead) in BANNED_WORDS {
