@@ -218,7 +218,7 @@ impl<O: Observer> CircuitBreaker<O> {
         failed: impl FnOnce(&Result<V, E>) -> bool,
         call: impl FnOnce() -> Result<V, E>,
     ) -> Result<V, Error<E>> {
-        let mut admitted = Call::new(self, self.admit(&now).map_err(Error::Rejected)?, &now);
+        let admitted = Call::new(self, self.admit(&now).map_err(Error::Rejected)?, &now);
         let result = call();
         admitted.end(failed(&result));
         result.map_err(Error::Inner)

@@ -153,7 +153,7 @@ impl Breaker {
         call: impl FnOnce() -> Result<V, E>,
         is_failure: impl FnOnce(&Result<V, E>) -> bool,
     ) -> Result<V, BreakerError<E>> {
-        let mut admitted = Call::new(&self.core, self.admit()?, || self.clock.timer.now());
+        let admitted = Call::new(&self.core, self.admit()?, || self.clock.timer.now());
         let result = call();
         admitted.end(is_failure(&result));
         result.map_err(BreakerError::Inner)

@@ -5,7 +5,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::thread;
+use std::{mem, thread};
 
 use quorate_core::Instant;
 
@@ -34,7 +34,6 @@ pub(super) struct Call<'a, O: Observer, N: Copy + Fn() -> Instant> {
     watch: Option<Watch>,
     /// True between two polls. A panic at that time is not the callee's.
     is_suspended: bool,
-    has_ended: bool,
 }
 
 impl SuccessEpoch {
@@ -94,7 +93,7 @@ impl<O: Observer> CircuitBreaker<O> {
 impl<'a, O: Observer, N: Copy + Fn() -> Instant> Call<'a, O, N> {
     #[inline]
     pub(super) const fn new(breaker: &'a CircuitBreaker<O>, ticket: Ticket, now: N) -> Self {
-        Self { breaker, ticket, now, watch: None, is_suspended: false, has_ended: false }
+        Self { breaker, ticket, now, watch: None, is_suspended: false }
     }
 
     /// Awaits `call`, and begins a watch when it first has to wait.
@@ -116,18 +115,16 @@ impl<'a, O: Observer, N: Copy + Fn() -> Instant> Call<'a, O, N> {
 
     /// Records the result.
     #[inline]
-    pub(super) fn end(&mut self, failed: bool) {
-        self.has_ended = true;
-        self.breaker.finish(self.ticket, self.now, Some(failed));
+    pub(super) fn end(self, failed: bool) {
+        // Skip `Drop`, which would record the call again.
+        let this = mem::ManuallyDrop::new(self);
+        this.breaker.finish(this.ticket, this.now, Some(failed));
     }
 }
 
 impl<O: Observer, N: Copy + Fn() -> Instant> Drop for Call<'_, O, N> {
     #[inline]
     fn drop(&mut self) {
-        if self.has_ended {
-            return;
-        }
         let has_panicked = thread::panicking() && !self.is_suspended;
         self.breaker.finish_dropped(self.ticket, self.watch, has_panicked, self.now);
     }
