@@ -42,7 +42,7 @@ async fn a_repack_parks_nothing() {
     let Some(lab) = with_open_saga(&[]).await else { return };
     let row_version = "select xmin from quorate.lineage";
     let before = lab.show(row_version).await;
-    if lab.server.repack(&lab.name, "quorate").is_none() {
+    if !lab.server.repack(&lab.name, "quorate") {
         return;
     }
     assert_ne!(lab.show(row_version).await, before);

@@ -95,11 +95,14 @@ impl Server {
         Self::launch(home, self.initdb.clone(), &["fsync = off"])
     }
 
-    /// Rewrites the tables of `schema` with `pg_repack`. Returns `None` if that is not installed.
+    /// Rewrites the tables of `schema` with `pg_repack`. Returns whether that is installed.
     #[must_use]
-    pub fn repack(&self, database: &str, schema: &str) -> Option<()> {
-        let directory = self.initdb.parent()?.to_owned();
-        let program = find("pg_repack", "postgresql-VERSION-repack", vec![directory])?;
+    pub fn repack(&self, database: &str, schema: &str) -> bool {
+        let directories = Vec::from_iter(self.initdb.parent().map(Path::to_owned));
+        let Some(program) = find("pg_repack", "postgresql-VERSION-repack", directories) else {
+            return false;
+        };
+
         let url = self.url(database);
         let mut psql = self.home.command(&self.program("psql"));
         succeed(psql.args(["--no-psqlrc", "--command=create extension pg_repack", &url]));
@@ -107,7 +110,7 @@ impl Server {
         let mut repack = self.home.command(&program);
         repack.args(["--host=127.0.0.1", "--username=postgres", "--schema", schema]);
         succeed(repack.args(["--port", &self.port.to_string(), database]));
-        Some(())
+        true
     }
 
     /// Writes `database` to a file with `pg_dump` and these `options`, and returns its path. The
