@@ -34,6 +34,7 @@ $$;
 drop trigger if exists clear_table_identity on "quorate".lineage;
 create trigger clear_table_identity before insert on "quorate".lineage
     for each row execute function "quorate".clear_table_identity();
+alter table "quorate".lineage enable always trigger clear_table_identity;
 
 -- Gives an event its final id during the commit, while its transaction still holds its row locks.
 -- Events therefore have the order of the changes, whether they were published before or after them.

@@ -19,8 +19,8 @@ pub struct Config {
     /// Whether the service takes the schema even if release 0.1 or another service has used it; see
     /// [`adopt`](Self::adopt). Default: `false`.
     pub adopts: bool,
-    /// States that no other schema has rows of this service. Its first start needs this if the
-    /// database has a schema of release 0.1, or an adopted one. Default: `false`.
+    /// States that no other schema has rows of this service. Its first start needs this after
+    /// [`Error::OtherSchema`], as beside a schema of release 0.1. Default: `false`.
     pub starts_empty: bool,
     /// Whether `open` applies missing [`migrations`](crate::migrations). Default: `true`.
     pub migrates: bool,

@@ -120,7 +120,8 @@ impl Workflows {
     /// Starts the saga `id` of the function `name`, and waits for its output.
     ///
     /// A retry within the retention period starts nothing, and gets the same result. Ids have 1 to
-    /// 1,024 bytes, and are scoped to their function. Dropping the future does not cancel the saga.
+    /// 1,024 bytes without control characters, and are scoped to their function. Dropping the
+    /// future does not cancel the saga.
     ///
     /// # Errors
     ///

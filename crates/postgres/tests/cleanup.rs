@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_postgres::saga::{Outcome, Resolution, SagaId};
 use quorate_postgres::{Call, Config, Error, Operation};
 
-use crate::lab::{Lab, done, guard, refused, soon};
+use crate::lab::{Lab, done, guard, refused, soon, start_in};
 use crate::script::{relay, sagas};
 
 const fn no_retention(config: &mut Config) {
@@ -100,7 +100,7 @@ async fn a_rewind_to_deleted_events_leaves_no_backlog() {
 async fn a_saga_is_parked_after_an_undo_whose_barrier_may_have_expired() {
     let Some(lab) = Lab::new().await else { return };
     lab.age_schema().await;
-    let airline = lab.as_owner(|config| config.schema = "airline".into()).await;
+    let airline = lab.as_owner(|config| start_in(config, "airline")).await;
     let (sagas, mut steps) = sagas(&lab.database, |_| {}).await;
     let undone = Outcome::Undone("no".into());
     let cases = [

@@ -219,6 +219,12 @@ pub(crate) fn config() -> Config {
     config
 }
 
+/// Gives the service of the lab a second schema.
+pub(crate) fn start_in(config: &mut Config, schema: &str) {
+    config.schema = schema.into();
+    config.starts_empty = true;
+}
+
 fn as_replica(url: &str) -> String {
     url.replace("postgres@", "shop@")
 }

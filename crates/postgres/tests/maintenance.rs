@@ -37,6 +37,12 @@ async fn assert_parked(lab: &Lab) {
     steps.succeed("1 step flight attempt=1").await;
 }
 
+async fn publish(lab: &Lab) {
+    let mut tx = lab.begin().await;
+    lab.database.publish(&mut tx, "topic", "key", "").await.unwrap();
+    tx.commit().await.unwrap();
+}
+
 #[tokio::test]
 async fn a_repack_parks_nothing() {
     let Some(lab) = with_open_saga(&[]).await else { return };
@@ -47,6 +53,23 @@ async fn a_repack_parks_nothing() {
     }
     assert_ne!(lab.show(row_version).await, before);
     assert_continues(&lab).await;
+}
+
+#[tokio::test]
+async fn a_restore_of_only_the_data_parks_the_open_sagas_even_without_triggers() {
+    let ways = [(None, "origin"), (Some("--disable-triggers"), "origin"), (None, "replica")];
+    for (option, replication_role) in ways {
+        let Some(lab) = with_open_saga(&[]).await else { return };
+        let tables = ["--data-only", "--table=quorate.lineage", "--table=quorate.saga_queue"];
+        let dump = lab.server.dump(&lab.name, &[&tables, option.as_slice()].concat());
+        lab.run("truncate quorate.lineage, quorate.saga_queue").await;
+
+        let setting = format!("session_replication_role = {replication_role}");
+        lab.run(&format!("alter database {} set {setting}", lab.name)).await;
+        lab.server.restore(&lab.name, &dump);
+        lab.run(&format!("alter database {} reset session_replication_role", lab.name)).await;
+        assert_parked(&lab).await;
+    }
 }
 
 #[tokio::test]
@@ -93,6 +116,7 @@ async fn a_move_by_logical_replication_parks_nothing() {
         let tables = old.server.dump(&old.name, &["--schema-only", "--schema=quorate"]);
         new.server.restore(&new.name, &tables);
 
+        publish(&old).await;
         old.run("create publication everything for all tables").await;
         let source = old.admin_url();
         new.run(&format!("create subscription copy connection '{source}' publication everything"))
@@ -100,7 +124,8 @@ async fn a_move_by_logical_replication_parks_nothing() {
         new.until("select bool_and(srsubstate = 'r') from pg_subscription_rel", "t").await;
         if !is_still_subscribed {
             new.run("drop subscription copy").await;
-            new.run("update quorate.lineage set announced = 'move'").await;
+            new.run(&guide::block_with("'move'").replace("quorate_shop", "quorate")).await;
+            publish(&new).await;
         }
         assert_continues(&new).await;
     }

@@ -7,7 +7,7 @@ use quorate_harness::postgres::Pooler;
 use quorate_postgres::saga::{self, Definition, Outcome, SagaId, Sagas};
 use quorate_postgres::{Call, Config, Database, Error, migrations};
 
-use crate::lab::{Lab, done, guard, open, soon};
+use crate::lab::{Lab, done, guard, open, soon, start_in};
 use crate::script::{relay, sagas, trip};
 
 /// Uses each part of the crate once.
@@ -33,7 +33,7 @@ async fn ten_replicas_migrate_at_once_into_a_schema_of_any_name() {
     let Some(lab) = Lab::new().await else { return };
     let url = lab.admin_url();
     for schema in ["Odd \"name\"; --\n'{schema}' $$ $1 \\ \u{1f375}", "public"] {
-        let replicas = (0..10).map(|_| open(&url, |config| config.schema = schema.into()));
+        let replicas = (0..10).map(|_| open(&url, |config| start_in(config, schema)));
         exercise(&try_join_all(replicas).await.unwrap()[0]).await;
     }
 }
@@ -42,7 +42,7 @@ async fn ten_replicas_migrate_at_once_into_a_schema_of_any_name() {
 async fn a_missing_or_newer_schema_is_an_error() {
     let Some(lab) = Lab::new().await else { return };
     let manual = |config: &mut Config| {
-        config.schema = "manual".into();
+        start_in(config, "manual");
         config.migrates = false;
     };
     let error = open(&lab.admin_url(), manual).await.unwrap_err();
@@ -57,7 +57,7 @@ async fn a_missing_or_newer_schema_is_an_error() {
     assert!(matches!(error, Error::NewerSchema { found: 3, known: 2 }), "{error}");
 
     lab.run("create table events ()").await;
-    let error = open(&lab.admin_url(), |config| config.schema = "public".into()).await.unwrap_err();
+    let error = open(&lab.admin_url(), |config| start_in(config, "public")).await.unwrap_err();
     assert!(error.to_string().contains("tables of another application"), "{error}");
 }
 
@@ -81,14 +81,13 @@ async fn the_grant_in_an_error_is_enough() {
     let Some(lab) = Lab::new().await else { return };
     lab.run("create role \"App\" login; create schema empty").await;
     let url = lab.admin_url().replace("postgres@", "App@");
-    let grant_for =
-        async |schema: &str| match open(&url, |config| config.schema = schema.into()).await {
-            Err(Error::NoRight { grant, .. }) => grant,
-            other => panic!("{schema}: {other:?}"),
-        };
+    let grant_for = async |schema: &str| match open(&url, |config| start_in(config, schema)).await {
+        Err(Error::NoRight { grant, .. }) => grant,
+        other => panic!("{schema}: {other:?}"),
+    };
     for schema in ["quorate", "empty", "absent"] {
         lab.run(&grant_for(schema).await).await;
-        exercise(&open(&url, |config| config.schema = schema.into()).await.unwrap()).await;
+        exercise(&open(&url, |config| start_in(config, schema)).await.unwrap()).await;
     }
     lab.run("revoke delete on quorate.saga_changes from \"App\"").await;
     assert!(grant_for("quorate").await.contains("delete on all tables"));
@@ -123,7 +122,7 @@ async fn wrong_settings_are_refused_and_extreme_ones_work() {
         config.cleanup_interval = Some(Duration::MAX);
     });
     exercise(&database.await).await;
-    let database = lab.as_owner(|config| config.schema = "extreme".into()).await;
+    let database = lab.as_owner(|config| start_in(config, "extreme")).await;
     let (sagas, mut steps) = sagas(&database, |config| {
         config.max_running = usize::MAX;
         config.min_pause = Duration::MAX;
@@ -143,7 +142,7 @@ async fn a_pooler_works_without_prepared_statements_or_says_so() {
     let Some(lab) = Lab::new().await else { return };
     let Some(pooler) = Pooler::start(&lab.server, "postgres") else { return };
     let url = lab.url_through(pooler.port());
-    exercise(&open(&url, |config| config.schema = "pooled".into()).await.unwrap()).await;
+    exercise(&open(&url, |config| start_in(config, "pooled")).await.unwrap()).await;
 
     // Whether the pooler keeps prepared statements depends on its version.
     let url = url.replace("capacity=0", "capacity=100");
@@ -164,7 +163,7 @@ async fn a_schema_that_cannot_be_migrated_is_refused_with_the_missing_migration(
         let schema = format!("old_{applied}");
         let as_guest = async |migrates| {
             let adjust = |config: &mut Config| {
-                config.schema.clone_from(&schema);
+                start_in(config, &schema);
                 config.migrates = migrates;
             };
             open(&url, adjust).await
@@ -183,7 +182,7 @@ async fn a_schema_that_cannot_be_migrated_is_refused_with_the_missing_migration(
         }
 
         // The owner migrates, and the new tables need the grant again.
-        lab.as_owner(|config| config.schema.clone_from(&schema)).await;
+        lab.as_owner(|config| start_in(config, &schema)).await;
         let Err(Error::NoRight { grant, .. }) = as_guest(false).await else { panic!("{schema}") };
         lab.run(&grant).await;
         exercise(&as_guest(false).await.unwrap()).await;

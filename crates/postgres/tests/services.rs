@@ -56,6 +56,40 @@ async fn the_schema_of_another_service_must_be_adopted() {
 }
 
 #[tokio::test]
+async fn a_wrong_schema_does_not_hide_the_rows_of_a_service() {
+    let Some(lab) = Lab::new().await else { return };
+    open(&lab, Config::new("billing")).await.unwrap();
+    lab.run("insert into quorate_billing.leases values ('', '')").await;
+
+    let mut moved = Config::new("billing");
+    moved.schema = "elsewhere".into();
+    let mistyped = Config::new("invoices").adopt("quorate_biling");
+    for config in [moved, mistyped, Config::new("billing").adopt("missing")] {
+        let error = open(&lab, config).await.unwrap_err();
+        assert!(error.to_string().contains(r#"`.adopt("quorate_billing")`"#), "{error}");
+    }
+
+    // A renamed service is no obstacle for a new one.
+    open(&lab, Config::new("invoices").adopt("quorate_billing")).await.unwrap();
+    open(&lab, Config::new("payroll")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_role_that_cannot_read_a_schema_of_0_1_does_not_ignore_it() {
+    let Some(lab) = Lab::new().await else { return };
+    open(&lab, Config::new("neighbor")).await.unwrap();
+    let start = async || {
+        lab.run("delete from quorate.services").await;
+        crate::lab::open(&lab.url(), |_| {}).await
+    };
+    start().await.unwrap();
+
+    release_0_1(&lab, "former", "insert into leases values ('', '')").await;
+    let error = start().await.unwrap_err();
+    assert!(error.to_string().contains(r#"`.adopt("former")`"#), "{error}");
+}
+
+#[tokio::test]
 async fn a_schema_of_0_1_with_data_is_neither_ignored_nor_claimed() {
     for insert in [
         "insert into outbox (topic, key, payload) values ('', '', '')",

@@ -127,7 +127,8 @@ impl Workflows {
     /// Starts the saga `id` of the function `name`, and waits for its output.
     ///
     /// A repeat within the retention starts nothing, and gets the same result. Each function has
-    /// its own ids, of 1 to 1,024 bytes. Dropping the future does not cancel the saga.
+    /// its own ids, of 1 to 1,024 bytes without control characters. Dropping the future does not
+    /// cancel the saga.
     ///
     /// # Errors
     ///

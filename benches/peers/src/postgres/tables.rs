@@ -16,7 +16,7 @@ pub struct Tables {
 
 impl Tables {
     pub async fn create(pool: &PgPool, schema: &'static str, old_rows: i64) -> Result<Self> {
-        let mut config = Config::new("shop");
+        let mut config = Config::new(schema);
         config.schema = schema.to_owned();
         let database = Database::open(pool.clone(), config).await?;
         let tables = Self { database, schema, old_rows };

@@ -9,10 +9,13 @@ use sqlx::{AssertSqlSafe, PgConnection};
 use super::{Catalog, quote};
 use crate::{Config, Error};
 
-/// A schema of this crate, as far as the role may read it.
+/// A schema of this crate.
 struct Schema {
     name: String,
+    /// The tables that the role may read.
     tables: Vec<String>,
+    /// Whether the schema has its second version, which lists the owners.
+    lists_owners: bool,
 }
 
 impl Catalog {
@@ -39,7 +42,7 @@ impl Catalog {
         }
         if !needs_adoption && !config.starts_empty {
             for other in others {
-                if other.may_hold_our_rows(tx).await? {
+                if other.may_hold_our_rows(tx, config).await? {
                     return Err(Error::OtherSchema { schema: other.name });
                 }
             }
@@ -56,17 +59,42 @@ impl Catalog {
 
 impl Schema {
     async fn list(tx: &mut PgConnection) -> sqlx::Result<Vec<Self>> {
-        let rows: Vec<(String, Vec<String>)> = sqlx::query_as(SCHEMAS).fetch_all(tx).await?;
-        Ok(rows.into_iter().map(|(name, tables)| Self { name, tables }).collect())
+        let rows = sqlx::query_as(SCHEMAS).fetch_all(tx).await?;
+        let schema_of = |(name, tables, lists_owners)| Self { name, tables, lists_owners };
+        Ok(rows.into_iter().map(schema_of).collect())
     }
 
-    /// Returns whether the schema has data but no owner, or has been adopted. In the second case,
-    /// further services may have shared it.
-    async fn may_hold_our_rows(&self, tx: &mut PgConnection) -> Result<bool, Error> {
-        if self.has_row(tx, "services", "former_keys_until is not null").await? {
+    /// Returns whether a service that has no rows in its own schema should have used this one.
+    async fn may_hold_our_rows(
+        &self,
+        tx: &mut PgConnection,
+        config: &Config,
+    ) -> Result<bool, Error> {
+        if self.tables.is_empty() {
+            // The role may be new, so only the catalog can show a schema of release 0.1.
+            return Ok(!self.lists_owners || self.name == FORMER_DEFAULT_SCHEMA);
+        }
+
+        let owners = self.owners(tx).await?;
+        // In release 0.1, further services may have shared an adopted schema.
+        let is_shared = self.has_row(tx, "services", "former_keys_until is not null").await?;
+        if is_shared || owners.contains(&config.service) {
             return Ok(true);
         }
-        Ok(!self.has_row(tx, "services", "true").await? && self.has_data(tx).await?)
+        // An adoption that finds no rows may have a mistyped name.
+        Ok((owners.is_empty() || config.adopts) && self.has_data(tx).await?)
+    }
+
+    async fn owners(&self, tx: &mut PgConnection) -> Result<Vec<String>, Error> {
+        if !self.may_read("services") {
+            return Ok(Vec::new());
+        }
+        let query = OWNERS.replace("{schema}", &quote(&self.name)?);
+        Ok(sqlx::query_scalar(AssertSqlSafe(query)).fetch_all(tx).await?)
+    }
+
+    fn may_read(&self, table: &str) -> bool {
+        self.tables.iter().any(|readable| readable == table)
     }
 
     async fn has_data(&self, tx: &mut PgConnection) -> Result<bool, Error> {
@@ -84,7 +112,7 @@ impl Schema {
         table: &'static str,
         condition: &'static str,
     ) -> Result<bool, Error> {
-        if !self.tables.iter().any(|readable| readable == table) {
+        if !self.may_read(table) {
             return Ok(false);
         }
         let schema = quote(&self.name)?;
@@ -108,19 +136,28 @@ const DATA_TABLES: [&str; 9] = [
 
 const OWNERS: &str = "select name from {schema}.services";
 
-/// Skips the schemas that this role may not read, because it cannot have used them.
+const FORMER_DEFAULT_SCHEMA: &str = "quorate";
+
 const SCHEMAS: &str = "
-    select nspname::text, array_agg(relname::text)
+    select nspname::text,
+        coalesce(array_agg(relname::text) filter (
+            where has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select')
+        ), '{}'),
+        bool_or(relname = 'services')
     from pg_class c join pg_namespace n on n.oid = relnamespace
     where n.oid in (select relnamespace from pg_class where relname = 'quorate_version')
         and relkind = 'r'
-        and has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select')
     group by nspname order by nspname";
 
-/// `$2` says whether this is an adoption.
+/// `$2` says whether this is an adoption. If the first owner has created the schema, it has no keys
+/// of release 0.1.
 const ADD_OWNER: &str = "
+    with owners as (
+        select coalesce(bool_or(former_keys_until is not null), true) as is_from_0_1
+        from {schema}.services
+    )
     insert into {schema}.services (name, former_keys_until)
-    values ($1, case when $2 then greatest(
+    values ($1, case when $2 and (select is_from_0_1 from owners) then greatest(
         (select max(expires_at) from {schema}.keys),
         (select max(expires_at) from {schema}.responses),
         statement_timestamp()

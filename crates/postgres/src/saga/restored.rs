@@ -7,7 +7,7 @@
 //! | sign | event | parks? |
 //! |---|---|---|
 //! | the row is rewritten in the same table | `pg_repack` | no |
-//! | the row is in a new table, or its insert fires the trigger | a restored dump | yes |
+//! | the row is in a new table, or its insert fires or evades the trigger | a dump | yes |
 //! | the same, but a subscription fills the table | logical replication | no |
 //! | a later timeline, on a promoted standby without a recovery target | a failover | no |
 //! | any other later timeline | a recovery from archived WAL | yes |
@@ -135,8 +135,8 @@ const TIMELINE: &str = "
 /// `written_by` is a 64-bit transaction id, and `xmin` has only its low 32 bits. The value 0 means
 /// that an older dump was restored over this schema.
 ///
-/// The oid and the `xmin` of its row type identify the table. A restore changes them, and
-/// `pg_repack` does not.
+/// The oid and the `xmin` of its trigger identify the table. A restore changes them if it creates
+/// the table or disables the trigger for a while. `pg_repack` does neither.
 const LOCK_IF_STALE: &str = "
     select announced, timeline, identity,
         written_by = 0 or (
@@ -145,10 +145,11 @@ const LOCK_IF_STALE: &str = "
             and not exists (select from pg_subscription_rel where srrelid = l.tableoid)
         ) as is_from_dump
     from {schema}.lineage l, lateral (
-        select t.oid || ' ' || t.xmin::text as identity
-        from pg_class c join pg_type t on t.oid = c.reltype where c.oid = l.tableoid
+        select concat(max(oid::text), ' ', max(xmin::text)) as identity
+        from pg_trigger where tgrelid = l.tableoid and tgname = 'clear_table_identity'
     ) of_table
     where l.xmin::text::bigint <> written_by % 4294967296
+        or table_identity is distinct from identity
         or server_started_at is distinct from pg_postmaster_start_time()
     for update of l";
 
