@@ -5,6 +5,7 @@ mod objects;
 mod probe;
 #[cfg(feature = "s3")]
 mod pruning;
+mod rereading;
 pub(crate) mod url;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use object_store::ObjectStore;
 use quorate_clocks::Generation;
 
 use self::objects::Objects;
+use self::rereading::Rereading;
 use self::url::{Location, Retries};
 use crate::client::Rule;
 use crate::driver::{self, Driver, Store};
@@ -84,9 +86,13 @@ impl Bucket {
         Self::start(Arc::new(objects), config).await
     }
 
-    async fn start(store: Arc<dyn Store>, config: Config) -> Result<Self, Error> {
+    async fn start(mut store: Arc<dyn Store>, config: Config) -> Result<Self, Error> {
         config.check()?;
-        let probe_problem = probe::check(&store, &config).await?;
+        let findings = probe::check(&store, &config).await?;
+        if findings.recreates_objects {
+            store = Arc::new(Rereading::new(store));
+        }
+        let probe_problem = findings.problem;
         Ok(Self { store, config, observations: Observations::default(), probe_problem })
     }
 

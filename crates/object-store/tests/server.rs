@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use quorate_harness::s3::{ACCESS_KEY, BUCKET, Fault, Relay, SECRET_KEY, Server};
-use quorate_object_store::{Bucket, Config, Error};
+use quorate_object_store::{Bucket, Config, Error, Generation};
 use tokio::time::timeout;
 
 use crate::lab::{MINUTE, TOKEN, config, read_all};
@@ -101,6 +101,18 @@ async fn a_server_that_ignores_or_rejects_a_condition_is_refused() {
         assert_eq!(opened.unwrap_err(), Error::Unsupported { reason });
     }
     assert!(!server.curl("GET", "").unwrap().contains("ignored/probes/"));
+}
+
+#[tokio::test]
+async fn a_fenced_writer_does_not_recreate_a_deleted_manifest() {
+    let Some(server) = server() else { return };
+    let bucket = Bucket::from_url_with(&server.url("deleted"), config()).await.unwrap();
+    let former = bucket.log("orders", Generation(5)).await.unwrap();
+    bucket.log("orders", Generation(6)).await.unwrap().append("new").await.unwrap();
+    server.curl("DELETE", "/deleted/logs/orders/manifest").unwrap();
+
+    assert!(matches!(former.append("stale").await, Err(Error::Unknown { .. })));
+    assert!(matches!(bucket.log("orders", Generation(5)).await, Err(Error::Missing { .. })));
 }
 
 #[tokio::test]

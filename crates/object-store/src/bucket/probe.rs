@@ -18,32 +18,41 @@ struct Probe<'a> {
     timeout: Duration,
 }
 
-/// Returns the problem to report if the key may do all but delete.
-pub(super) async fn check(
-    store: &Arc<dyn Store>,
-    config: &Config,
-) -> Result<Option<String>, Error> {
+/// The faults of a store that do not prevent its use.
+#[derive(Default)]
+pub(super) struct Findings {
+    /// The problem to report if the key may do all but delete.
+    pub(super) problem: Option<String>,
+    /// Whether a put with `If-Match` creates an object that is missing.
+    pub(super) recreates_objects: bool,
+}
+
+pub(super) async fn check(store: &Arc<dyn Store>, config: &Config) -> Result<Findings, Error> {
     let probe = Probe { store, key: new_key(), timeout: config.timeout };
 
     // A list finds a wrong endpoint, key or bucket. At a put, SeaweedFS would create that bucket.
     let after = probe.key.clone();
     probe.call(Request::List { directory: DIRECTORY.to_owned(), after, limit: 1 }).await?;
     if config.is_read_only {
-        return Ok(None);
+        return Ok(Findings::default());
     }
 
     let checked = probe.check_conditions().await;
     if !matches!(checked, Ok(()) | Err(Error::Unsupported { .. })) {
-        return checked.map(|()| None);
+        return checked.map(|()| Findings::default());
     }
     // Elections need no right to delete, so this does not fail the start.
-    let deleted = probe.call(Request::Delete { keys: vec![probe.key.clone()] }).await;
+    let deleted = probe.delete().await;
     checked?;
-    Ok(deleted.err().filter(Error::is_permanent).map(|error| {
+
+    // Without a deleted object to test, assume the worse.
+    let recreates_objects = deleted.is_err() || probe.is_recreated().await?;
+    let problem = deleted.err().filter(Error::is_permanent).map(|error| {
         format!(
             "logs only grow, because objects cannot be deleted: allow s3:DeleteObject ({error})"
         )
-    }))
+    });
+    Ok(Findings { problem, recreates_objects })
 }
 
 #[expect(clippy::disallowed_methods, reason = "the key must differ between processes")]
@@ -63,6 +72,22 @@ impl Probe<'_> {
             return Err(Error::Unsupported { reason: "ignores If-Match" });
         }
         Ok(())
+    }
+
+    /// Returns whether a put with `If-Match` brings the deleted object back.
+    async fn is_recreated(&self) -> Result<bool, Error> {
+        let version = Version { tag: UNKNOWN_TAG.into(), generation: None };
+        // A refusal proves nothing, because it may answer the repeat of a put that has succeeded.
+        self.put(Condition::IfVersion(version), "deleted").await?;
+        if self.call(Request::get(&self.key)).await? == Response::Absent {
+            return Ok(false);
+        }
+        self.delete().await?;
+        Ok(true)
+    }
+
+    async fn delete(&self) -> Result<Response, Error> {
+        self.call(Request::Delete { keys: vec![self.key.clone()] }).await
     }
 
     /// Makes a put that must succeed, and returns the version that a read shows.
@@ -92,6 +117,9 @@ impl Probe<'_> {
 }
 
 pub(super) const DIRECTORY: &str = "probes";
+
+/// An entity tag in the form of S3.
+const UNKNOWN_TAG: &str = r#""00000000000000000000000000000000""#;
 
 /// S3 may refuse a put that overlaps with its own repeat, but not so many in a row.
 const PUTS_MAX: u32 = 8;
