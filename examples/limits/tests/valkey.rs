@@ -1,12 +1,17 @@
 //! Restarts, lost scripts, foreign values and wrong settings.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use quorate_harness::guide;
 use quorate_harness::valkey::Server;
-use quorate_resilience::rate::shared::{CheckError, RedisStore, StoreError, redis};
+use quorate_resilience::rate::shared::{CheckError, RedisStore, Store as _, StoreError, redis};
 
 use crate::stores::{command, limiter};
+
+fn patient() -> redis::AsyncConnectionConfig {
+    redis::AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None)
+}
 
 #[tokio::test]
 async fn a_restart_is_an_outage_only_while_the_server_is_down() {
@@ -45,10 +50,7 @@ async fn a_failover_is_no_outage_once_the_name_has_moved() {
     let name = Arc::clone(&address);
     let store = RedisStore::new(move || {
         let client = redis::Client::open(name.lock().unwrap().as_str()).unwrap();
-        let patient = redis::AsyncConnectionConfig::new()
-            .set_connection_timeout(None)
-            .set_response_timeout(None);
-        async move { client.get_multiplexed_async_connection_with_config(&patient).await }
+        async move { client.get_multiplexed_async_connection_with_config(&patient()).await }
     });
     let limiter = limiter(store, 10);
     limiter.check("ada").await.unwrap();
@@ -57,6 +59,30 @@ async fn a_failover_is_no_outage_once_the_name_has_moved() {
     *address.lock().unwrap() = primary.url();
     limiter.check("ada").await.unwrap();
     assert_eq!(limiter.status().outages, 0);
+}
+
+#[tokio::test]
+async fn connecting_may_take_longer_than_a_request() {
+    let Some(server) = Server::start() else { return };
+    let client = redis::Client::open(server.url()).unwrap();
+    let (finish, finished) = tokio::sync::watch::channel(false);
+    let store = RedisStore::new(move || {
+        let client = client.clone();
+        let mut finished = finished.clone();
+        let is_first = !*finished.borrow();
+        async move {
+            assert!(is_first, "the first attempt was abandoned");
+            finished.wait_for(|is_finished| *is_finished).await.unwrap();
+            client.get_multiplexed_async_connection_with_config(&patient()).await
+        }
+    });
+    let limiter = limiter(store.clone(), 10);
+
+    // As after the timeout of a limiter.
+    tokio::time::timeout(Duration::from_millis(1), limiter.check("ada")).await.unwrap_err();
+    store.reset();
+    finish.send(true).unwrap();
+    limiter.check("ada").await.unwrap();
 }
 
 #[tokio::test]
@@ -134,6 +160,7 @@ async fn wrong_settings_are_misconfigurations_without_a_secret() {
         ("reader:secret@", ""),
         ("other:secret@", ""),
         (":secret@", "/99"),
+        ("shop:secret@", "/2"),
     ] {
         let store = open(login, path).unwrap();
         let limiter = limiter(store.clone(), 1);

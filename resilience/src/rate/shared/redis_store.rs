@@ -1,9 +1,12 @@
 //! The store of a shared limit in Redis or Valkey.
 
 use std::fmt;
+use std::future::poll_fn;
 use std::sync::{Arc, LazyLock};
+use std::task::{Context, Poll};
+use std::time::Duration;
 
-use quorate_core::Bytes;
+use quorate_core::{Bytes, Instant};
 use redis::aio::ConnectionLike;
 use redis::{AsyncConnectionConfig, Client, ErrorKind, RedisError, RedisResult, Script};
 use sha2::{Digest as _, Sha256};
@@ -12,6 +15,7 @@ use super::store::BoxFuture;
 use super::{Grant, Request, Store, StoreError};
 use crate::Flight;
 use crate::sync::Mutex;
+use crate::system_timer::now;
 
 /// A [`Store`] in Valkey, or in Redis 5 or newer. It needs tokio. Clones share one connection.
 ///
@@ -19,8 +23,8 @@ use crate::sync::Mutex;
 /// server is down, and follows a failover.
 ///
 /// A request is one `EVALSHA`. The script is loaded again if the server has lost it. The user needs
-/// the ACL `~quorate:limit:* +evalsha +script|load +time +mget +set`, and `+select` for a database
-/// other than 0.
+/// the ACL `~quorate:limit:* +evalsha +script|load +time +mget +set`. A database other than 0 also
+/// needs `+select`, and a cluster `+cluster|slots`.
 ///
 /// # Format
 ///
@@ -53,6 +57,14 @@ struct Link {
     connect: Box<dyn Fn() -> BoxFuture<'static, RedisResult<SendRequest>> + Send + Sync>,
     connection: Mutex<Option<SendRequest>>,
     connecting: Flight<(), Result<SendRequest, StoreError>>,
+    /// An unfinished attempt, which the next request continues. Connecting can take longer than a
+    /// request may, as when one node of a cluster hangs.
+    attempt: Mutex<Option<Attempt>>,
+}
+
+struct Attempt {
+    began_at: Instant,
+    future: BoxFuture<'static, RedisResult<SendRequest>>,
 }
 
 /// Sends a request on a connection of any type.
@@ -97,11 +109,11 @@ impl RedisStore {
             let connecting = connect();
             Box::pin(async { prepare(connecting.await?).await })
         };
-        let connection = Mutex::new(None);
         Self(Arc::new(Link {
             connect: Box::new(connect),
-            connection,
+            connection: Mutex::new(None),
             connecting: Flight::default(),
+            attempt: Mutex::new(None),
         }))
     }
 }
@@ -139,9 +151,25 @@ impl fmt::Debug for RedisStore {
 
 impl Link {
     async fn reconnect(&self) -> Result<SendRequest, StoreError> {
-        let connection = (self.connect)().await.map_err(explain)?;
+        let expired = self.attempt.lock().take_if(|it| it.began_at + ATTEMPT_TIME_MAX < now());
+        drop(expired);
+
+        let connection = poll_fn(|cx| self.poll_attempt(cx)).await.map_err(explain)?;
         self.replace(Some(Arc::clone(&connection)));
         Ok(connection)
+    }
+
+    /// Polls the caller's code without the lock. `connecting` admits only one task here.
+    fn poll_attempt(&self, cx: &mut Context<'_>) -> Poll<RedisResult<SendRequest>> {
+        let unfinished = self.attempt.lock().take();
+        let begin = || Attempt { began_at: now(), future: (self.connect)() };
+        let mut attempt = unfinished.unwrap_or_else(begin);
+
+        let polled = attempt.future.as_mut().poll(cx);
+        if polled.is_pending() {
+            *self.attempt.lock() = Some(attempt);
+        }
+        polled
     }
 
     fn replace(&self, connection: Option<SendRequest>) {
@@ -210,7 +238,7 @@ fn explain(error: RedisError) -> StoreError {
         }
         (_, code) if code == Some("NOPERM") || REFUSALS.iter().any(has_text) => misconfigured(
             "the server refuses a command: check the number of the database, and allow \
-             `~quorate:limit:* +evalsha +script|load +time +mget +set`",
+             `~quorate:limit:* +evalsha +script|load +time +mget +set +select +cluster|slots`",
         ),
         (_, Some("MOVED")) => {
             misconfigured("the server is part of a cluster: pass a cluster connection")
@@ -226,9 +254,13 @@ fn explain(error: RedisError) -> StoreError {
 static SCRIPT: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("take.lua")));
 static SINCE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("since.lua")));
 
+/// After this time, a new attempt replaces one that hangs, because the address may have moved.
+const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(5);
+
 /// The texts after the general code `ERR` that show a wrong setup.
-const REFUSALS: [&str; 6] = [
+const REFUSALS: [&str; 7] = [
     "unknown command",
+    "has no permissions",
     "ACL failure",
     "user executing the script can't",
     "DB index is out of range",
