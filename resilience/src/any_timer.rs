@@ -24,7 +24,7 @@ impl AnyTimer {
     }
 
     /// Returns the time of the caller's timer, or else that of `system`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn now_or(&self, system: impl FnOnce() -> Instant) -> Instant {
         match self.0.as_deref() {
             None => system(),

@@ -280,8 +280,8 @@ impl<O: Observer> CircuitBreaker<O> {
     }
 
     /// Admits a call. Reading the clock costs more than all other steps together, so `now` is
-    /// called only if it is needed.
-    #[inline]
+    /// called only if it is needed. Without inlining, a closed breaker costs twice as much.
+    #[inline(always)]
     fn admit(&self, now: impl FnOnce() -> Instant) -> Result<Ticket, Rejected> {
         let word = self.word();
         if word.stage() == Stage::Closed {
@@ -298,6 +298,7 @@ impl<O: Observer> CircuitBreaker<O> {
     }
 
     /// Handles a call that finds the breaker open or half-open. It can only be admitted as a probe.
+    #[inline(always)]
     fn admit_probe(&self, now: Instant, word: Word) -> Result<Ticket, Rejected> {
         if word.mode() == Mode::ForcedOpen {
             return Err(Rejected::new(Reason::ForcedOpen, None));
@@ -306,7 +307,12 @@ impl<O: Observer> CircuitBreaker<O> {
         if word.stage() == Stage::Open && now < until {
             return Err(Rejected::new(Reason::Open, Some(until.saturating_duration_since(now))));
         }
+        self.begin_probe(now)
+    }
 
+    /// The slow path of `admit_probe`.
+    #[inline(never)]
+    fn begin_probe(&self, now: Instant) -> Result<Ticket, Rejected> {
         // No timer drives the breaker, so apply the timeouts that have passed since the last call.
         self.expire_half_open(now);
         self.transition(now, |this, probes, current| {
@@ -350,7 +356,7 @@ impl<O: Observer> CircuitBreaker<O> {
 
     /// Records that a call has ended. `failed` is `None` if the permit was dropped without a
     /// result.
-    #[inline]
+    #[inline(always)]
     fn finish(&self, ticket: Ticket, now: impl FnOnce() -> Instant, failed: Option<bool>) {
         if failed == Some(false) {
             self.successes.note_success();

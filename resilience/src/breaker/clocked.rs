@@ -190,7 +190,7 @@ impl Breaker {
         Ok(Self { core: Arc::new(core), clock: Clock::new(timer), config: Arc::new(config) })
     }
 
-    #[inline]
+    #[inline(always)]
     fn admit(&self) -> Result<Ticket, Rejected> {
         self.core.admit(|| self.clock.now())
     }

@@ -114,7 +114,7 @@ impl<'a, O: Observer, N: Copy + Fn() -> Instant> Call<'a, O, N> {
     }
 
     /// Records the result.
-    #[inline]
+    #[inline(always)]
     pub(super) fn end(self, failed: bool) {
         // Skip `Drop`, which would record the call again.
         let this = mem::ManuallyDrop::new(self);

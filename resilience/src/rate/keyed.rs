@@ -133,7 +133,7 @@ impl<K: Hash + ?Sized> Keyed<K> {
     }
 
     /// Takes `cells` at `pace`, which has the ticks of this table. Returns the new arrival.
-    #[inline]
+    #[inline(always)]
     pub(super) fn check_hash(
         &self,
         now: Instant,
