@@ -156,7 +156,10 @@ fn inject_outages(
     // Patroni demotes a primary that cannot renew. Its key must outlast this, or a replica leads.
     store.fill_disks_for(Duration::from_secs(TTL_SECONDS + 10))?;
     ensure_equal(wait_for_primary(databases)?, 0)?;
-    report.case("the same primary returns after full disks", replicate(primary, databases, 3));
+    // The wait also lets Patroni end the promotion, during which it gives up a missing key.
+    let result = wait::throughout(5, &check_of_demotion(primary)?);
+    let result = result.and_then(|()| replicate(primary, databases, 3));
+    report.case("the same primary returns after full disks", result);
 
     // If the primary took the first lease of the new store for its own, its key would outlive it.
     let signal_all =
