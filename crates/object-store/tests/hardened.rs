@@ -122,6 +122,7 @@ async fn a_log_works_if_missing_keys_are_denied_and_checksums_are_demanded() {
     });
 
     let bucket = Bucket::from_url_with(&relay.url("amazon"), config()).await.unwrap();
+    let _other = bucket.election("ab").with_ttl(MINUTE).campaign().await.unwrap();
     let lock = bucket.election("a").with_ttl(MINUTE).campaign().await.unwrap();
     assert_eq!(bucket.log("orders", lock.token()).await.unwrap().append("r1").await, Ok(1));
 
@@ -131,7 +132,12 @@ async fn a_log_works_if_missing_keys_are_denied_and_checksums_are_demanded() {
         let denied = Fault::Answer { status: 403, body: "<Code>AccessDenied</Code>" };
         if is_read { denied } else { Fault::None }
     });
-    assert!(matches!(bucket.election("a").leader().await, Err(Error::Denied { .. })));
+    for name in ["a", "ab"] {
+        let leader = bucket.election(name).leader().await;
+        assert!(matches!(leader, Err(Error::Denied { .. })), "{name}: {leader:?}");
+    }
+    let log = bucket.log("orders", lock.token()).await;
+    assert!(matches!(log, Err(Error::Denied { .. })), "{log:?}");
 }
 
 #[tokio::test]

@@ -217,7 +217,7 @@ async fn a_dump_from_before_the_migration_is_migrated_again() {
     // `pg_restore --clean` replaces only the objects that are in the dump.
     lab.run("alter schema quorate rename to former").await;
     lab.run(&migrations("quorate").unwrap()[0]).await;
-    for table in ["quorate_additions", "lineage", "set_aside_events"] {
+    for table in ["quorate_additions", "lineage", "set_aside_events", "services"] {
         lab.run(&format!("alter table former.{table} set schema quorate")).await;
     }
 

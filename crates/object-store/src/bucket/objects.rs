@@ -53,10 +53,15 @@ impl Objects {
     }
 
     async fn is_listed(&self, key: &str) -> Result<bool, Error> {
-        let (directory, _) = key.rsplit_once('/').expect("each object is in a directory");
-        // Keys are ASCII, and this one sorts after its own beginning.
-        let before = path_of(&key[..key.len() - 1])?;
-        let listing = self.store.list_with_offset(Some(&path_of(directory)?), &before);
+        let (directory, name) = key.rsplit_once('/').expect("each object is in a directory");
+        let directory = path_of(directory)?;
+        let listing = if name.len() > 1 {
+            // Keys are ASCII, and this one sorts after its own beginning.
+            self.store.list_with_offset(Some(&directory), &path_of(&key[..key.len() - 1])?)
+        } else {
+            // SeaweedFS lists nothing after the name of the directory itself.
+            self.store.list(Some(&directory))
+        };
         listing.try_any(|object| ready(object.location.as_ref() == key)).await.map_err(explain)
     }
 
