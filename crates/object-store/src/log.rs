@@ -68,6 +68,9 @@ pub use self::storage::LogStorage;
 /// | a reader waiting at the end of the log | 4 GET per second |
 /// | raising the low-water mark | a commit, and 1 LIST and 1 DELETE per 1,000 segments |
 ///
+/// Some versions of MinIO accept a conditional write to a deleted object. There, a commit after a
+/// pause begins with a GET.
+///
 /// # Examples
 ///
 /// ```
