@@ -45,7 +45,7 @@ pub(super) async fn check(store: &Arc<dyn Store>, config: &Config) -> Result<Fin
     let deleted = probe.delete().await;
     checked?;
 
-    // Without a deleted object to test, assume the worse.
+    // A server that cannot be tested counts as faulty.
     let recreates_objects = deleted.is_err() || probe.is_recreated().await?;
     let problem = deleted.err().filter(Error::is_permanent).map(|error| {
         format!(
