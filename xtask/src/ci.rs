@@ -256,7 +256,7 @@ const BENCHES: [(&str, &str); 26] = [
     ("coordination", "crates/quorate"),
     ("core", "crates/core"),
     ("crdt", "crdt"),
-    ("host", "crates/host"),
+    ("host", "crates/quorate"),
     ("large_state", "crates/redb"),
     ("ranges", "crates/shards"),
     ("operations", "crates/shards"),

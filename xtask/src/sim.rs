@@ -304,7 +304,13 @@ const FAMILIES: &[Family] = &[
     },
     Family { name: "node", package: "quorate", dir: "crates/quorate", filter: "", seeds: 10 },
     Family { name: "node", package: "quorate-redb", dir: "crates/redb", filter: "", seeds: 10 },
-    Family { name: "host", package: "quorate-host", dir: "crates/host", filter: "", seeds: 32 },
+    Family {
+        name: "host",
+        package: "quorate",
+        dir: "crates/quorate",
+        filter: "hosts::",
+        seeds: 32,
+    },
     Family {
         name: "shards",
         package: "quorate-shards",

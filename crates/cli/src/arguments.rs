@@ -220,7 +220,7 @@ pub(crate) enum SettingsError {
     #[error("cannot read the settings of a node")]
     Node(#[source] ConfigError),
     #[error("cannot read the settings of a host")]
-    Host(#[source] quorate_host::ConfigError),
+    Host(#[source] quorate::host::ConfigError),
 }
 
 impl Cluster {

@@ -134,7 +134,7 @@ fn recognize(mut source: impl Read + 'static) -> Outcome<Source> {
     let read = source.by_ref().take(HEAD_BYTES).read_to_end(&mut head);
     read.map_err(|error| format!("cannot read the backup: {error}"))?;
 
-    let is_of_hosts = quorate_host::internal::is_backup(&head);
+    let is_of_hosts = quorate::internal::is_backup(&head);
     let whole = Box::new(io::Cursor::new(head).chain(source));
     Ok(if is_of_hosts { Source::OfHosts(whole) } else { Source::OfNode(whole) })
 }

@@ -65,7 +65,7 @@ pub(crate) async fn backup(url: &str, cluster: &Cluster, is_forced: bool) -> Out
     let date = date_of(time).replace(['-', ':'], "");
     let extension = if has_omissions { "subset" } else { "backup" };
     #[expect(clippy::disallowed_methods, reason = "the name must differ between processes")]
-    let random = quorate_host::quorate_core::system::random() >> 32;
+    let random = quorate::quorate_core::system::random() >> 32;
     let name = format!("{number:08}_{date}_{cluster}_{random:08x}.{extension}");
 
     let bytes = file.metadata()?.len();

@@ -11,9 +11,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use quorate::internal::Place;
 use quorate::quorate_core::Disk as _;
 use quorate::{NodeId, Right};
-use quorate_host::internal::Place;
 use quorate_transport::pem::{self, PemError};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -21,13 +21,13 @@ use rcgen::{
 };
 use serde_json::json;
 use thiserror::Error;
+use validity::Validity;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
 use crate::arguments::Order;
 use crate::report::{Outcome, Report};
-use validity::Validity;
 
 /// Why no certificates, or only some, were issued. Each existing file is unchanged or renewed.
 #[derive(Debug, Error)]

@@ -7,8 +7,9 @@ use std::slice;
 use std::time::Duration;
 
 use futures::future::select_ok;
+use quorate::host::MemberChange;
+use quorate::internal::{AdminClient, Security, Selection};
 use quorate::{Client, ClientConfig, ClientError, Host, HostConfig, NodeId, TlsConfig};
-use quorate_host::internal::{AdminClient, MemberChange, Security, Selection};
 use serde_json::json;
 
 use crate::arguments::{Cluster, StoppedNode};

@@ -3,19 +3,23 @@
 // The program of the manual needs the module `crdt`.
 #![cfg_attr(any(feature = "crdt", not(doctest)), doc = include_str!("host.md"))]
 
-#[cfg(feature = "grpc")]
-pub use quorate_host::GrpcService;
-#[cfg(feature = "websocket")]
-pub use quorate_host::HttpService;
-#[cfg(feature = "http")]
-pub use quorate_host::MonitoringService;
-pub use quorate_host::{
-    AdminError, Application, BackupInfo, Boot, BoxError, Caller, Config, ConfigError, CustomPart,
-    Environment, Host, HostBuilder, HostConfig, HostStatus, MemberChange, Operable, PartConfig,
-    PartStatus, RequestError, Running, StartError, Status, StopError, verify_backup,
-};
+pub use quorate_core::RequestError;
+pub use quorate_transport::Application;
+pub use quorate_transport::directory::{BoxError, ConfigError, StartError, StopError};
 #[cfg(feature = "tls")]
-pub use quorate_host::{TlsConfig, TlsStage};
+pub use quorate_transport::{TlsConfig, TlsStage};
+
+pub use crate::running::{Boot, Caller, Config, Environment, Running, Status};
+#[cfg(feature = "grpc")]
+pub use crate::server::GrpcService;
+#[cfg(feature = "websocket")]
+pub use crate::server::HttpService;
+#[cfg(feature = "http")]
+pub use crate::server::MonitoringService;
+pub use crate::server::{
+    AdminError, BackupInfo, CustomPart, Host, HostBuilder, HostConfig, HostStatus, MemberChange,
+    Operable, PartConfig, PartStatus, verify_backup,
+};
 
 /// The type parameter with which [`Host`] implements the traits of the families, such as the one
 /// that `Cluster::on` takes. The compiler infers it.

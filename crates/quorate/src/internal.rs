@@ -40,6 +40,14 @@ pub use crate::engine::state::disk::{Buffered, Commits, Export, horizon_of, take
 pub use crate::engine::state::machine::KeyError;
 pub use crate::engine::state::program::program;
 pub use crate::engine::state::work::message_of;
+pub use crate::running::{Family, SendProtocol, TrialFrame, Trials, Verdict, listen, own_program};
+#[cfg(fuzzing)]
+pub use crate::server::fuzzing::decode_all;
+pub use crate::server::{
+    Access, AdminClient, Capture, Kind, Members, Opening, Operations, Part, Reader, Recovery,
+    Right, Roster, Security, Selection, Value, check_address, client_runtime, gauge, is_backup,
+};
+pub use quorate_wal::data_dir::Place;
 
 #[must_use]
 pub fn raft_config(config: &Config) -> raft::Config {

@@ -1,9 +1,11 @@
 #![doc = include_str!("../README.md")]
 
-// `engine` is `Node` with all that it needs, and has its own map of modules. `admin`, `client` and
-// `state` only group its public names. Each module with a feature has the handles of one family,
-// which run that family's cores on a host. `internal` exports the code that `quorate-shards`
-// reuses.
+// `server` is the host below all handles. `running` drives any core on it, and `engine` is `Node`
+// with all that it needs. Each has its own map of modules. `host`, `admin`, `client` and `state`
+// only group their public names.
+//
+// Each module with a feature has the handles of one family, which run that family's cores on a
+// host. `internal` exports the code that `quorate-shards` and the tool reuse.
 
 pub mod admin;
 pub mod client;
@@ -21,6 +23,8 @@ pub mod internal;
 pub mod membership;
 #[cfg(feature = "replication")]
 pub mod replication;
+mod running;
+mod server;
 #[doc(hidden)]
 pub mod simulated;
 pub mod state;

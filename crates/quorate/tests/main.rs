@@ -38,6 +38,8 @@ mod requests;
 mod rivals;
 mod roles;
 mod scripts;
+#[cfg(all(feature = "consensus", feature = "replication", feature = "service"))]
+mod server;
 mod signatures;
 mod simulation;
 mod site;

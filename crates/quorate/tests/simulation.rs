@@ -5,6 +5,8 @@ mod cluster;
 #[cfg(feature = "coordination")]
 mod coordination;
 mod directory;
+#[cfg(all(feature = "consensus", feature = "replication", feature = "service"))]
+mod hosts;
 mod hurry;
 mod list;
 mod old_copies;

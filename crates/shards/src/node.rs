@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use quorate::internal::{Resources, Ticket, decode_result, max_command_bytes};
 use quorate::{ClientError, NodeId, StopError};
 use quorate_core::Instant;
-use quorate_host::internal::AnyRuntime;
+use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::{Application, Handle};
 
 use crate::layout::{KEY_BYTES_MAX, check_size};

@@ -8,12 +8,9 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use quorate_core::{Instant, NodeId, Wire as _};
 use quorate_crdt::named::{Named, Storable};
-use quorate_crdt::{
-    BoundedCounter, CausalLog, Config, Crdt as _, Delta, GCounter, LwwMap, LwwRegister, MvRegister,
-    OrMap, OrSet, PnCounter, Replicator, RwSet, Timestamp,
-};
+use quorate_crdt::{BoundedCounter, CausalLog, Config, Crdt as _, Delta, GCounter, LwwMap, LwwRegister, MvRegister, OrMap, OrSet, PnCounter, Replicator, RwSet, Timestamp};
 use quorate_fuzz::check_decoder;
-use quorate_host::internal::TrialFrame;
+use quorate::internal::TrialFrame;
 
 fuzz_target!(|input: &[u8]| {
     check_decoder::<Delta<Named>>(input, 128);

@@ -4,4 +4,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|input: &[u8]| quorate_host::internal::decode_all(input));
+fuzz_target!(|input: &[u8]| quorate::internal::decode_all(input));

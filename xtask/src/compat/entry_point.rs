@@ -17,7 +17,7 @@ pub(super) enum Kind {
     Raft,
     /// Many Raft groups.
     Shards,
-    /// A core on `quorate-host`, whose members are fixed.
+    /// A core on `Running`, whose members are fixed.
     Hosted,
     /// Members that keep everything in one PostgreSQL database.
     Database,

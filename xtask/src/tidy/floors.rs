@@ -113,7 +113,6 @@ const CRATES: &[&[&str]] = &[
         "transport",
         "wal",
     ],
-    &["host"],
     &["quorate"],
     &["cli", "redb", "shards", "testing"],
 ];
@@ -135,6 +134,8 @@ const BESIDE: &[(&str, &[&str])] = &[
 
 /// The floors of the top modules of `quorate`, the lowest first.
 const MODULES: &[&[&str]] = &[
+    &["server"],
+    &["running"],
     &["host"],
     &["engine"],
     &["admin", "client", "state"],
@@ -143,8 +144,8 @@ const MODULES: &[&[&str]] = &[
 ];
 
 /// `lib.rs` re-exports only from the floors below this one. All their names are defined in the
-/// engine or in the crate `host`, so importing `crate::Name` never points upwards.
-const FLOOR_OF_ROOT: usize = 3;
+/// engine or below it, so importing `crate::Name` never points upwards.
+const FLOOR_OF_ROOT: usize = 5;
 
 const SOURCES: &str = "crates/quorate/src";
 
@@ -161,9 +162,9 @@ mod tests {
             let manifest = format!("[package]\nname = \"{name}\"\n{rest}\n");
             expect(check, &[("a/Cargo.toml", &manifest)], rules);
         };
-        let optional_host = "[dependencies]\nquorate-host = { optional = true }";
-        finds("quorate", optional_host, &[]);
-        finds("quorate-crdt", optional_host, &["crdt must not depend on host"]);
+        let optional = "[dependencies]\nquorate = { optional = true }";
+        finds("quorate-cli", optional, &[]);
+        finds("quorate-crdt", optional, &["crdt must not depend on quorate"]);
         finds("quorate-wal", "[dependencies]\nquorate.workspace = true", &["depend on quorate"]);
         finds("quorate-wal", "[dev-dependencies]\nquorate.workspace = true", &[]);
 

@@ -8,9 +8,9 @@ use std::thread;
 use bytesize::ByteSize;
 use futures::io::AllowStdIo;
 use quorate::Host;
-use quorate_host::BackupInfo;
-use quorate_host::internal::{Place, verify_backup};
-use quorate_host::quorate_core::Disk as _;
+use quorate::host::{BackupInfo, verify_backup};
+use quorate::internal::Place;
+use quorate::quorate_core::Disk as _;
 use serde_json::json;
 
 use super::{Hosts, check_others_stopped, names};

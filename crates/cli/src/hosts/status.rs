@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
+use quorate::host::{HostStatus, PartStatus};
 use quorate::{ClientConfig, ClusterId, NodeId};
-use quorate_host::{HostStatus, PartStatus};
 use serde_json::{Value, json};
 
 use super::Hosts;

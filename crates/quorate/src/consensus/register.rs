@@ -10,13 +10,15 @@ use bytes::Bytes;
 use quorate_codec::node::{is_changed_in_echo, try_value};
 use quorate_consensus::Majority;
 use quorate_consensus::paxos::{self, Failed, Refused, State, Version};
-use quorate_core::{Certainty, Instant, Reply, RequestId};
-use quorate_host::internal::Verdict;
-use quorate_host::{Application, Caller, Environment, OnRollback, Running};
-use quorate_host::{Config, RequestError, StartError, Status, StopError};
+use quorate_core::{Certainty, Instant, Reply, RequestError, RequestId};
+use quorate_transport::Application;
+use quorate_transport::directory::{StartError, StopError};
+use quorate_wal::data_dir::OnRollback;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
+
+use crate::running::{Caller, Config, Environment, Running, Status, Verdict};
 
 /// A linearizable value of type `T` that every node can read and change, without a leader. The
 /// handle is cheap to clone.

@@ -23,7 +23,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, pending, select};
 use quorate_core::{Runtime as _, Timer};
-use quorate_host::internal::Opening;
 use quorate_transport::any_runtime::ambient_runtime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -31,6 +30,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use crate::engine::values;
 use crate::internal::{attach, open_part};
+use crate::server::Opening;
 use crate::{ClientConfig, Config, ConfigError, Host, Node, StartError};
 
 pub use self::command::{QueueAction, QueueAnswer, QueueCommand};

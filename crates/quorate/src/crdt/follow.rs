@@ -3,9 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_core::Certainty as _;
+use quorate_core::{Certainty as _, RequestError};
 use quorate_crdt::Timestamp;
-use quorate_host::RequestError;
 use quorate_membership::cluster::Changes;
 use quorate_membership::{Change, Cluster};
 
@@ -14,7 +13,7 @@ use super::{Replicated, service};
 
 impl Replicated {
     /// Adds each member of `cluster` that has also called this method, with the same
-    /// [`Config::cluster`](quorate_host::Config::cluster), until `cluster` is dropped. A node then
+    /// [`Config::cluster`](crate::host::Config::cluster), until `cluster` is dropped. A node then
     /// needs only itself among its peers. With the address `0.0.0.0:PORT`, it announces the IP
     /// address of `cluster`.
     ///

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use quorate_core::{NodeId, RequestError};
 use quorate_crdt::Timestamp;
-use quorate_host::internal::{Family, Kind, MemberChange, Members, Value, gauge};
-use quorate_host::{Config, Host, NodeId, PartStatus, RequestError, StartError};
+use quorate_transport::directory::StartError;
 
 use super::service::{self, Core, Service};
 use super::{Replicated, members};
+use crate::running::{Config, Family};
+use crate::server::{Host, Kind, MemberChange, Members, PartStatus, Value, gauge};
 
 impl Replicated {
     /// Starts a node as the part `name` of `host`. At a later host, requests fail as

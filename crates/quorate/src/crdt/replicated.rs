@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::channel::{mpsc, oneshot};
+use quorate_core::{NodeId, RequestError};
 use quorate_crdt::ReplicaId;
 use quorate_crdt::named::Storable;
-use quorate_host::internal::Verdict;
-use quorate_host::{Config, NodeId, RequestError, Running, StartError, Status, StopError};
+use quorate_transport::directory::{StartError, StopError};
 use quorate_transport::tcp::AddressError;
 
 use super::members::{self, Listing, Members};
 use super::service::{self, Node, Service};
 use super::{Value, value};
+use crate::running::{Config, Running, Status, Verdict};
 
 /// A node that replicates any number of named CRDTs among its peers. Cheap to clone.
 ///
@@ -116,7 +117,7 @@ impl Replicated {
         tuned.members = defaults.members;
         tuned.peers = defaults.peers;
 
-        config.on_rollback = quorate_host::OnRollback::Merge;
+        config.on_rollback = quorate_wal::data_dir::OnRollback::Merge;
         config.has_trials = true;
         let (questions, queue) = mpsc::unbounded();
         let running = Running::start_anywhere(config, "crdt", |boot| {

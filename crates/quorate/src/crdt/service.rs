@@ -7,19 +7,20 @@ use std::time::Duration;
 
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _};
-use quorate_core::{Instant, NodeId, Wall, WriteId};
+use quorate_core::{Instant, NodeId, RequestError, Wall, WriteId};
 use quorate_crdt::named::{Named, Questions, Staged};
 use quorate_crdt::{Config, Event, Record, Replicator, Timestamp};
-use quorate_host::{Application, Boot, Caller, Environment, RequestError, Running};
+use quorate_transport::Application;
 
 use super::members::{self, Members};
 use super::part;
+use crate::running::{Boot, Caller, Environment, Running};
 
 pub(super) type Core = Replicator<Named>;
 pub(super) type Node = Running<Core, Service>;
 
 pub(super) struct Service {
-    pub(super) config: quorate_host::Config,
+    pub(super) config: crate::running::Config,
     environment: Environment,
     /// The members with their addresses, including this node unless it was removed.
     pub(super) members: BTreeMap<NodeId, String>,

@@ -5,8 +5,8 @@ use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
+use quorate_core::RequestError;
 use quorate_crdt::named::{Changes, Storable, Subscriber};
-use quorate_host::RequestError;
 
 use super::service::{self, Node};
 

@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use quorate_consensus::raft;
 use quorate_core::NodeId;
-use quorate_host::internal::Part;
+
+use crate::server::Part;
 
 pub use error::ConfigError;
 

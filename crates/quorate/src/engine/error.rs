@@ -267,7 +267,7 @@ pub enum StartError {
     /// The host has refused the part: its name is invalid or in use, or its directory belongs to
     /// another kind of part.
     #[error(transparent)]
-    Host(quorate_host::StartError),
+    Host(quorate_transport::directory::StartError),
 }
 
 /// Why a node has ended. Everything that it has acknowledged is on its disk.

@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_consensus::Term;
-use quorate_host::internal::AnyRuntime;
+use quorate_transport::any_runtime::AnyRuntime;
 
 use crate::ClusterId;
 use crate::engine::admin::status::{Status, Summary};

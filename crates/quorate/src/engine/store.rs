@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_host::internal::Place;
+use quorate_wal::data_dir::Place;
 
 /// An ordered map of bytes with consistent views, and with commits that are atomic and durable.
 ///

@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::channel::oneshot;
 use futures::{FutureExt as _, StreamExt as _};
 use quorate_core::{NodeId, Protocol, Storage, Wire};
-use quorate_host::internal::Opening;
 use quorate_transport::{Application, Driver};
 
 use super::{Buffered, Ranges, Sharded};
@@ -25,6 +24,7 @@ use crate::engine::server::running::Runner;
 use crate::engine::server::service::{Authorizer, Backend as _};
 use crate::engine::server::{Driven, Server, Sockets, closing};
 use crate::engine::state::backlog::Backlogs;
+use crate::server::Opening;
 use crate::{ClusterId, Config, Reason, StartError, Status, StopError};
 
 /// The connections, the files and the meter of a node.

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use futures::channel::{mpsc, oneshot};
 use futures::future::{self, BoxFuture, FutureExt as _, ready};
 use quorate_core::{Runtime as _, Timer as _};
-use quorate_host::internal::{Kind, Members, Operations, Value, gauge, listen};
-use quorate_host::{Host, PartStatus, StartError};
 use quorate_membership::cluster::NotJoined;
 use quorate_membership::host::{self, Agent, Driver};
 use quorate_membership::{Cluster, Config, Instant};
+use quorate_transport::directory::StartError;
 
 use super::task::{HostedMember, member_address};
+use crate::running::listen;
+use crate::server::{Host, Kind, Members, Operations, PartStatus, Value, gauge};
 
 impl host::ClusterHost<crate::host::Marker> for Host {
     type Error = StartError;
@@ -21,7 +22,7 @@ impl host::ClusterHost<crate::host::Marker> for Host {
         let part = opening.part().clone();
         let runtime = part.peer_runtime();
         let mut table = part.settings();
-        let of_part = quorate_host::Config::of_part(&part, &mut table)?;
+        let of_part = crate::running::Config::of_part(&part, &mut table)?;
 
         let mut config = Config::new(part.node(), member_address(&part, part.node()));
         tune(&mut config);

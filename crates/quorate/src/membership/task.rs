@@ -10,9 +10,10 @@ use futures::channel::mpsc;
 use futures::future::{BoxFuture, Either, FutureExt as _, select};
 use parking_lot::Mutex;
 use quorate_core::{Instant, NodeId, Timer as _, Transport as _};
-use quorate_host::Environment;
-use quorate_host::internal::Part;
 use quorate_membership::host::{Agent, BURST, Datagram, LEAVE_WITHIN, address_of};
+
+use crate::running::Environment;
+use crate::server::Part;
 
 /// The state that the task, the host and the handle share.
 pub(super) struct HostedMember {

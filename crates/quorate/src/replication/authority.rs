@@ -4,11 +4,12 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use quorate_host::{RequestError, Running};
+use quorate_core::RequestError;
 use quorate_replication::primary::Roles;
 
 use super::callers::Callers;
 use super::combined::Combined;
+use crate::running::Running;
 
 /// Runs until the replica stops. The first proposal has version 0, and serves as a read.
 pub(super) async fn consult<F, E>(

@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use quorate_core::{Bytes, Instant};
-use quorate_host::{Application, Caller, Environment};
 use quorate_replication::Copies;
 use quorate_replication::primary::{self, Delivery, Index, LogStore, Role, Roles, Status};
+use quorate_transport::Application;
 
 use super::change::Change;
 use super::combined::Combined;
 use super::status::View;
 use super::{AppendError, Appended};
 use crate::replication::watch;
+use crate::running::{Caller, Environment};
 
 pub(super) struct Callers {
     pub(super) config: primary::Config,

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::NodeId;
-use quorate_host::internal::AddressError;
-use quorate_host::{Environment, RequestError, Running};
+use quorate_core::{NodeId, RequestError};
+use quorate_transport::tcp::AddressError;
 use tokio::sync::{Mutex, oneshot};
+
+use crate::running::{Environment, Running};
 
 /// A change of the members.
 #[derive(Clone, Debug, PartialEq)]

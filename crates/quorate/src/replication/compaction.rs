@@ -3,8 +3,7 @@
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use quorate_core::StorageError;
-use quorate_host::RequestError;
+use quorate_core::{RequestError, StorageError};
 use quorate_replication::primary::Index;
 use quorate_wal::Compaction;
 use quorate_wal::maintenance::{Compacted, CompactionError, Keying};

@@ -1,7 +1,6 @@
 //! The errors of appends and reads.
 
-use quorate_core::{Certainty, NodeId, StorageError};
-use quorate_host::RequestError;
+use quorate_core::{Certainty, NodeId, RequestError, StorageError};
 use quorate_replication::primary::{self, Fork, Index, Unfinished};
 use thiserror::Error;
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::{NodeId, Timer as _};
-use quorate_host::RequestError;
+use quorate_core::{NodeId, RequestError, Timer as _};
 
 use super::Replica;
 use super::change::{self, Change, PROBE_INTERVAL, unfinished};

@@ -4,15 +4,16 @@
 use std::fmt::Display;
 
 use futures::FutureExt as _;
-use quorate_host::internal::{Family, Kind, Members, Opening, Recovery, Value, gauge};
-use quorate_host::{Config, Host, PartStatus, StartError};
 use quorate_replication::primary::{Role, Roles};
+use quorate_transport::directory::StartError;
 
 use super::authority::consult;
 use super::callers::Callers;
 use super::combined::Combined;
 use super::start::{Authority, launch};
 use super::{Replica, ReplicaConfig};
+use crate::running::{Config, Family};
+use crate::server::{Host, Kind, Members, Opening, PartStatus, Recovery, Value, gauge};
 
 impl Replica {
     /// Starts a replica as the part `name` of `host`. The members are fixed at the bootstrap, so a

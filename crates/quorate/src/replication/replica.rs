@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use quorate_core::{Bytes, Instant, NodeId};
-use quorate_host::{Config, RequestError, Running, StartError, StopError};
+use quorate_core::{Bytes, Instant, NodeId, RequestError};
 use quorate_replication::Copies;
 use quorate_replication::primary::{self, Answer, Entries, Index, LogStore, Role, Roles};
+use quorate_transport::directory::{StartError, StopError};
 use tokio::sync::{Mutex, oneshot};
 
 use super::authority::consult;
@@ -20,6 +20,7 @@ use super::cursor::Cursors;
 use super::start::{Authority, start};
 use super::status::View;
 use super::{AppendError, ReadError, ReplicaConfig, ReplicaStatus, watch};
+use crate::running::{Config, Running};
 
 /// One replica of a log, with threads of its own. Cheap to clone. The [front page](crate) has an
 /// example.

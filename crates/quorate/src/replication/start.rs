@@ -6,9 +6,9 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use quorate_core::NodeId;
-use quorate_host::{Boot, BoxError, Config, Environment, OnRollback, Running, StartError};
 use quorate_replication::primary::{self, Index, LogStore, Problem};
-use quorate_wal::data_dir::DataDir;
+use quorate_transport::directory::{BoxError, StartError};
+use quorate_wal::data_dir::{DataDir, OnRollback};
 
 use super::Replica;
 use super::callers::Callers;
@@ -17,6 +17,7 @@ use super::combined::{Combined, Setup, Write};
 use super::status::View;
 use super::stores::Stores;
 use crate::replication::watch;
+use crate::running::{Boot, Config, Environment, Running};
 
 /// The settings that [`Replica::start_with`] lets its caller change.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -19,7 +19,7 @@ pub struct ReplicaStatus {
     /// The newest roles that it knows, or `None` before the authority has answered.
     pub roles: Option<Roles>,
     /// Its connections, and warnings that say why the log does not work.
-    pub host: quorate_host::Status,
+    pub host: crate::host::Status,
 }
 
 /// The part of the status that the core publishes to the handles.

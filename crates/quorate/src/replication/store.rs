@@ -13,17 +13,18 @@ mod start;
 use std::fmt;
 use std::sync::Arc;
 
-use quorate_core::Bytes;
-use quorate_host::internal::Part;
-use quorate_host::{Config, RequestError, Running, StartError, StopError};
+use quorate_core::{Bytes, RequestError};
 use quorate_replication::Copies;
 use quorate_replication::leaderless::{self, Context, Failed, Found, Page, Refused, Scan};
+use quorate_transport::directory::{StartError, StopError};
 use tokio::sync::Mutex;
 
 use self::agreement::LAYOUT_KEY;
 use self::callers::{Call, Callers, Operation};
 use self::peers::View;
 use crate::replication::watch;
+use crate::running::{Config, Running};
+use crate::server::Part;
 
 /// One replica of a key-value store without a leader, with threads of its own. Cheap to clone. The
 /// [front page](crate) has an example.
@@ -54,7 +55,7 @@ pub struct StoreStatus {
     /// Its counters.
     pub stats: leaderless::Stats,
     /// Its connections and warnings.
-    pub host: quorate_host::Status,
+    pub host: crate::host::Status,
 }
 
 impl Store {

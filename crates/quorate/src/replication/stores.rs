@@ -7,9 +7,10 @@ use std::sync::Arc;
 use futures::future::{OptionFuture, join};
 use parking_lot::Mutex;
 use quorate_core::{Disk, Runtime as _, Storage, StorageError, WriteId};
-use quorate_host::BoxError;
-use quorate_host::internal::{AnyRuntime, Place};
 use quorate_replication::primary::{Answer, LogStore, Query};
+use quorate_transport::any_runtime::AnyRuntime;
+use quorate_transport::directory::BoxError;
+use quorate_wal::data_dir::Place;
 use quorate_wal::{Directory, IoThread, OpenError, RecordStore, Wal};
 
 use super::combined::Write;

@@ -8,14 +8,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use quorate_codec::node::{is_changed_in_echo, try_value};
-use quorate_host::internal::Verdict;
-use quorate_host::{
-    Application, Caller, Config, Environment, NodeId, OnRollback, RequestError, Running,
-    StartError, Status, StopError,
-};
+use quorate_core::{NodeId, RequestError};
 use quorate_transactions::ledger::{Ended, Ledger, Notice, Resource, TransactError};
 use quorate_transactions::two_phase::{self, CommitError, Event};
 use quorate_transactions::{Decision, TransactionId};
+use quorate_transport::Application;
+use quorate_transport::directory::{StartError, StopError};
+use quorate_wal::data_dir::OnRollback;
+
+use crate::running::{Caller, Config, Environment, Running, Status, Verdict};
 
 /// One node of two-phase commit, with its [`Resource`]. It also coordinates the transactions that
 /// begin at this node. Cheap to clone. The [module](super) has an example.

@@ -10,11 +10,15 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::{BoxFuture, FutureExt as _, join, select};
 use futures::lock::Mutex;
 use futures::{SinkExt as _, StreamExt as _};
-use quorate_host::internal::{AnyRuntime, Family, Kind, Members, Part, Value, gauge};
-use quorate_host::{Host, OnRollback, PartStatus, RequestError, Running, StartError, StopError};
+use quorate_core::RequestError;
 use quorate_transactions::saga::host::{self, Command, Dispatcher, Launch, Runner, Worker};
 use quorate_transactions::saga::{Config, Executor};
-use quorate_transport::any_runtime::current_runtime;
+use quorate_transport::any_runtime::{AnyRuntime, current_runtime};
+use quorate_transport::directory::{StartError, StopError};
+use quorate_wal::data_dir::OnRollback;
+
+use crate::running::{Family, Running};
+use crate::server::{Host, Kind, Members, Part, PartStatus, Value, gauge};
 
 type Hosted = Running<Executor, Dispatcher>;
 
@@ -42,9 +46,9 @@ impl host::SagaHost<crate::host::Marker> for Host {
 }
 
 /// Applies the table of `part` to `config`, and returns the settings of its directory.
-fn read_settings(part: &Part, config: &mut Config) -> Result<quorate_host::Config, StartError> {
+fn read_settings(part: &Part, config: &mut Config) -> Result<crate::running::Config, StartError> {
     let mut table = part.settings();
-    let mut of_part = quorate_host::Config::of_part(part, &mut table)?;
+    let mut of_part = crate::running::Config::of_part(part, &mut table)?;
     // An old copy would repeat steps, or compensate those of sagas that have succeeded.
     of_part.on_rollback = OnRollback::Refuse;
 

@@ -11,8 +11,8 @@ use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 use quorate::internal::Resources;
 use quorate::{Config, Machine, StartError, StopError};
 use quorate_core::{Instant, Timer as _};
-use quorate_host::internal::AnyRuntime;
 use quorate_transport::Handle;
+use quorate_transport::any_runtime::AnyRuntime;
 
 use super::Dispatcher;
 use crate::relay::Relay;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate::{ClientError, NodeId};
 use quorate_codec::node::hash_bytes;
 use quorate_core::{SplitMix64, Wire};
-use quorate_host::internal::AnyRuntime;
 use quorate_partitioning::range_map::KeyRange;
+use quorate_transport::any_runtime::AnyRuntime;
 
 use super::Choice;
 use crate::catalog::Stage;

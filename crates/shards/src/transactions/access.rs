@@ -9,9 +9,8 @@ use quorate::internal::{decode_answer, decode_result, encode_request, write_byte
 use quorate::{ClientError, Query};
 use quorate_clocks::Timestamp;
 use quorate_core::Wire;
-use quorate_host::internal::AnyRuntime;
 use quorate_transactions::percolator::{self, Page, Response};
-use quorate_transport::any_runtime::ambient_runtime;
+use quorate_transport::any_runtime::{AnyRuntime, ambient_runtime};
 
 use super::protocol::{LeaderRequest, RangeCommand};
 use super::rows::{Answer, AnswerKind, Command, CommandKind, Encoded, ReadRow, Rows};

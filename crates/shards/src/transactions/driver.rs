@@ -7,10 +7,10 @@ use futures::future::{join, join_all};
 use quorate::ClientError;
 use quorate_clocks::Timestamp;
 use quorate_core::{Certainty as _, Timer as _};
-use quorate_host::internal::AnyRuntime;
 use quorate_transactions::percolator::{
     Call, Caller, Error, Page, Read, Reply, Request, RequestId, Response,
 };
+use quorate_transport::any_runtime::AnyRuntime;
 
 use super::Clock;
 use super::access::{Access, unexpected_answer};

@@ -6,9 +6,9 @@ use quorate::coordination::{ConsistentCore, WorkQueue};
 use quorate::host::AdminError;
 use quorate::internal::{attach, open_part};
 use quorate::{Host, Machine, Node, NodeId, OnDisk, Query as _, recover_alone, restore};
-use quorate_host::internal::AnyRuntime;
 use quorate_redb::Redb;
 use quorate_sim::Bandwidth;
+use quorate_transport::any_runtime::AnyRuntime;
 
 use super::kinds::{Handle, Items, KINDS, Kind};
 use super::world::{World, address};

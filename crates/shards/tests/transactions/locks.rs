@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use futures::future::{join, join_all};
 use quorate_core::{ClockBound, TimeSource, Unbounded, Wall};
-use quorate_host::internal::AnyRuntime;
 use quorate_shards::Layout;
 use quorate_shards::transactions::{
     Attempts, Clock, Conflict, Error, Isolation, Transaction, Transactions,
 };
 use quorate_transactions::percolator::{ClientId, Lock, Owner, Timestamp, Write};
+use quorate_transport::any_runtime::AnyRuntime;
 
 use super::virtual_cluster::{Node, VirtualCluster};
 use super::{HOUR, amount, key, options, stored_command, total, value};

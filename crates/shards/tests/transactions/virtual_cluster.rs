@@ -12,9 +12,9 @@ use imbl::OrdMap;
 use parking_lot::Mutex;
 use quorate::store::{Change, Order, Store, View, Visit};
 use quorate::{Config, Host, NodeId};
-use quorate_host::internal::AnyRuntime;
 use quorate_shards::transactions::{Rows, Transactions, TransactionsConfig};
 use quorate_shards::{Layout, Shards};
+use quorate_transport::any_runtime::AnyRuntime;
 
 use crate::parts::world::World;
 

@@ -62,7 +62,8 @@ impl Log {
             None => Targets::new()
                 .with_default(Level::INFO)
                 .with_target("quorate", Level::WARN)
-                .with_target("quorate_host", Level::ERROR)
+                .with_target("quorate::running", Level::ERROR)
+                .with_target("quorate::server", Level::ERROR)
                 .with_target("quorate_transport", Level::ERROR),
         };
 

@@ -1,12 +1,13 @@
 //! A register as a part of a host.
 
 use quorate_consensus::paxos;
-use quorate_host::internal::{Family, Kind, Members, Value, gauge};
-use quorate_host::{Config, Host, PartStatus, StartError};
+use quorate_transport::directory::StartError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{LOST_QUORUM, Register, Waiting};
+use crate::running::{Config, Family};
+use crate::server::{Host, Kind, Members, PartStatus, Value, gauge};
 
 impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     /// Starts a voter as the part `name` of `host`. The members are fixed at the bootstrap, so a

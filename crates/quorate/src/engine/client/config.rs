@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_host::internal::{AnyRuntime, check_address, client_runtime};
-use quorate_transport::any_runtime::ambient_runtime;
+use quorate_transport::any_runtime::{AnyRuntime, ambient_runtime};
 use quorate_transport::tcp::AddressError;
 
 use crate::ConfigError;
+use crate::server::{check_address, client_runtime};
 
 /// The configuration of a [`Client`](crate::Client). Make it with [`ClientConfig::new`], and change
 /// single fields.

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate_core::{Instant, Runtime as _, Timer as _, Wire as _};
-use quorate_host::internal::{AnyRuntime, Security};
 use quorate_transport::TraceContext;
-use quorate_transport::any_runtime::ambient_runtime;
+use quorate_transport::any_runtime::{AnyRuntime, ambient_runtime};
 use quorate_transport::rpc::{self, Cause, RequestError};
 
 use super::targets::Targets;
@@ -19,6 +18,7 @@ use crate::engine::config::addresses::explain_other_port;
 use crate::engine::protocol::calls::{
     Answer, BODY_BYTES_MAX, Call, Operation, REPLY_STATUS, Reply,
 };
+use crate::server::Security;
 
 /// One connection for each address.
 #[derive(Debug)]

@@ -80,9 +80,9 @@ impl ConfigError {
 }
 
 #[doc(hidden)]
-impl From<quorate_host::ConfigError> for ConfigError {
-    fn from(error: quorate_host::ConfigError) -> Self {
-        use quorate_host::ConfigError as OfHost;
+impl From<quorate_transport::directory::ConfigError> for ConfigError {
+    fn from(error: quorate_transport::directory::ConfigError) -> Self {
+        use quorate_transport::directory::ConfigError as OfHost;
 
         match error {
             OfHost::File { path, source } => Self::File { path, source },

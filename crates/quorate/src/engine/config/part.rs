@@ -1,10 +1,11 @@
 //! The settings, the runtime and the directory that a host gives to a node.
 
-use quorate_host::internal::{AnyRuntime, Part, Place};
-use quorate_transport::any_runtime::ambient_runtime;
+use quorate_transport::any_runtime::{AnyRuntime, ambient_runtime};
 use quorate_transport::tcp::AddressError;
+use quorate_wal::data_dir::Place;
 
 use super::{Config, ConfigError};
+use crate::server::Part;
 
 impl Config {
     /// Returns the settings of `part`. Its table overrides `tune`, which overrides the defaults.

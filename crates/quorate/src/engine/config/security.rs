@@ -1,7 +1,6 @@
 //! Chooses the certificates and the rights of a node or a client.
 
-use quorate_host::internal::{Access, Security};
-
+use crate::server::{Access, Security};
 use crate::{ClientConfig, Config, ConfigError};
 
 impl Config {

@@ -10,11 +10,11 @@ mod tests;
 use std::path::Path;
 
 use quorate_core::NodeId;
-use quorate_host::internal::{Reader, Value};
 
 use crate::ClusterId;
 use crate::engine::client::ClientConfig;
 use crate::engine::config::{Config, ConfigError};
+use crate::server::{Reader, Value};
 
 impl Config {
     /// Reads a file in TOML. Each setting has the name of its field.

@@ -1,8 +1,7 @@
 //! The keys that the file of a node and the table of a part have in common.
 
-use quorate_host::internal::{Reader, Value};
-
 use super::{Config, ConfigError};
+use crate::server::{Reader, Value};
 
 impl Config {
     /// Replaces the fields for which `file` has a setting.

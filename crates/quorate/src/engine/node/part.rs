@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use quorate_host::Host;
-use quorate_host::internal::Opening;
 
 use super::{AnyNode, Node, Owner};
 use crate::engine::server::part::{BeforeStop, NodeOperations, open_part};
+use crate::server::{Host, Opening};
 use crate::store::Store;
 use crate::{Config, DiskMachine, Machine, OnDisk, StartError, StateMachine};
 
@@ -116,10 +115,10 @@ fn operations_of(owner: &Owner, before_stop: Option<BeforeStop>) -> NodeOperatio
 
 #[cfg(test)]
 mod tests {
-    use quorate_host::internal::{MemberChange, Operations as _};
     use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 
     use super::*;
+    use crate::server::{MemberChange, Operations as _};
     use crate::{HostConfig, NodeId, StopError};
 
     #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::join_all;
-use quorate_host::internal::AnyRuntime;
+use quorate_transport::any_runtime::AnyRuntime;
 
 use crate::engine::config::Config;
 use crate::engine::node::Ending;

@@ -9,10 +9,6 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream;
-use quorate_host::internal::{
-    Capture, Kind, MemberChange, Members, Opening, Operations, Part, Recovery, Roster,
-};
-use quorate_host::{Host, PartStatus};
 
 use super::service::{Backend, ClientService};
 use super::sockets::AT_HOST;
@@ -20,6 +16,10 @@ use super::{blocking, directory};
 use crate::engine::node::Ending;
 use crate::engine::protocol::calls::{Call, Operation};
 use crate::engine::protocol::entry::Member;
+use crate::server::{
+    Capture, Host, Kind, MemberChange, Members, Opening, Operations, Part, PartStatus, Recovery,
+    Roster,
+};
 use crate::{
     BackupError, BackupInfo, ClientError, Config, Reason, ShardCounts, StartError, Status,
     StopError,

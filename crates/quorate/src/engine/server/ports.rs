@@ -2,14 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
-use quorate_host::internal::Security;
-
 use crate::engine::admin::status::Status;
 use crate::engine::config::Config;
 use crate::engine::error::StartError;
 #[cfg(feature = "http")]
 use crate::engine::server::probes::ProbePort;
 use crate::engine::server::service::{Backend, ClientPort};
+use crate::server::Security;
 
 /// The open ports. Clones share them.
 #[derive(Clone)]

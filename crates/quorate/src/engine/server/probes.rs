@@ -7,10 +7,10 @@ use futures::StreamExt as _;
 use futures::channel::{mpsc, oneshot};
 use futures::future::{BoxFuture, FutureExt as _, Shared, select};
 use quorate_core::Runtime as _;
-use quorate_host::internal::{HttpPort, Page, Pages};
 
 use crate::engine::node::metrics::{prometheus_text_of, text_of};
 use crate::engine::server::service::{Backend, ClientService};
+use crate::server::{HttpPort, Page, Pages};
 use crate::{Config, Health, StartError};
 
 /// The task that serves the pages. It ends with its last clone.

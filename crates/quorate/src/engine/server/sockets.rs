@@ -8,7 +8,6 @@ use std::sync::{Arc, OnceLock};
 use futures::channel::mpsc;
 use quorate_consensus::Membership;
 use quorate_core::NodeId;
-use quorate_host::internal::Security;
 use quorate_transport::tcp::{self, Tcp};
 
 use super::ports::Ports;
@@ -18,6 +17,7 @@ use crate::engine::protocol::relay::{Contact, PROBES_IN_TIMEOUT};
 use crate::engine::server::closing;
 use crate::engine::server::gate::IdentityGate;
 use crate::engine::server::service::Backend;
+use crate::server::Security;
 use crate::{Config, StartError, Status};
 
 #[derive(Clone)]

@@ -2,9 +2,8 @@
 
 use std::any::type_name;
 
-use quorate_host::internal::own_program;
-
 use crate::engine::config::Config;
+use crate::running::own_program;
 
 /// Returns [`Config::program`], or a hash of the executable and of the name of the state. The first
 /// call reads the executable.

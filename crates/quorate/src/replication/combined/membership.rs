@@ -27,8 +27,8 @@ use std::time::Duration;
 use quorate_consensus::Majority;
 use quorate_consensus::paxos::{self, Register, State, Version};
 use quorate_core::{Instant, NodeId, WriteId};
-use quorate_host::BoxError;
 use quorate_replication::primary::{Replica, Roles};
+use quorate_transport::directory::BoxError;
 
 use super::{Combined, encoded};
 use crate::replication::change::{Change, Membership};

@@ -5,12 +5,12 @@ use std::io;
 
 use bytes::{Buf as _, BufMut as _};
 use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
-use quorate_host::Config;
 use quorate_replication::leaderless::Layout;
 use quorate_wal::data_dir::DataDir;
 use twox_hash::XxHash3_64;
 
 use crate::replication::roster::take_id_after;
+use crate::running::Config;
 
 /// Empty in a store that has never changed.
 ///

@@ -8,8 +8,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Bytes, DecodeError, Timer as _, Wire as _};
-use quorate_host::RequestError;
+use quorate_core::{Bytes, DecodeError, RequestError, Timer as _, Wire as _};
 use quorate_replication::Copies;
 use quorate_replication::leaderless::{Ballot, Failed, Found, Layout, Refused};
 

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_core::{Bytes, Instant, Reply, RequestId};
-use quorate_host::{Application, Caller, Environment};
 use quorate_replication::Copies;
 use quorate_replication::leaderless::{
     Ballot, Condition, Context, Failed, Found, Refused, Scan, Store,
 };
+use quorate_transport::Application;
 
 use super::peers::Peers;
+use crate::running::{Caller, Environment};
 
 /// The calls in progress. The queue needs no limit, because the host limits the number of callers.
 pub(super) struct Callers {

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::{NodeId, Timer as _};
-use quorate_host::RequestError;
+use quorate_core::{NodeId, RequestError, Timer as _};
 
 use super::Store;
 use super::agreement::Setback;

@@ -1,12 +1,13 @@
 //! Runs a leaderless store as a *part* of a `Host`, where it shares a port, a directory and a
 //! status with other services.
 
-use quorate_host::internal::{Family, Kind, Members, Value, gauge};
-use quorate_host::{Config, Host, PartStatus, StartError};
 use quorate_replication::leaderless::{self, Condition, Refused};
+use quorate_transport::directory::StartError;
 
 use super::start::{launch, settings};
 use super::{Callers, Store, visible_status};
+use crate::running::{Config, Family};
+use crate::server::{Host, Kind, Members, PartStatus, Value, gauge};
 
 impl Store {
     /// Starts a replica as the part `name` of `host`. The members are fixed at the bootstrap, so a

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use quorate_core::NodeId;
-use quorate_host::{Config, Environment};
 use quorate_replication::leaderless::{Condition, Refused, Store};
 
 use super::addresses::Addresses;
 use crate::replication::change::{Change, Membership};
 use crate::replication::watch;
+use crate::running::{Config, Environment};
 
 pub(super) struct Peers {
     config: Config,

@@ -6,8 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::{Bytes, NodeId};
-use quorate_host::RequestError;
+use quorate_core::{Bytes, NodeId, RequestError};
 use quorate_replication::leaderless::{Layout, Placement, Store};
 
 use super::addresses::Addresses;

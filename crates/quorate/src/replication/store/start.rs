@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::{BytesMut, NodeId, Wire as _};
-use quorate_host::{Config, OnRollback, Running, StartError};
 use quorate_replication::leaderless::{self, ConfigError, Record};
+use quorate_transport::directory::StartError;
+use quorate_wal::data_dir::OnRollback;
 
 use super::Store;
 use super::addresses::Addresses;
@@ -14,6 +15,7 @@ use super::callers::Callers;
 use super::peers::{Peers, View};
 use crate::replication::change::FIXED_ON_HOST;
 use crate::replication::watch;
+use crate::running::{Config, Running};
 
 /// Applies `tune` to the default settings.
 pub(super) fn settings(

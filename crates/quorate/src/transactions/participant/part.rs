@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_host::internal::{Family, Kind, Members, Value, gauge};
-use quorate_host::{Config, Host, NodeId, PartStatus, RequestError, StartError};
+use quorate_core::{NodeId, RequestError};
 use quorate_transactions::ledger::{Ledger, Resource};
 use quorate_transactions::two_phase;
+use quorate_transport::directory::StartError;
 
 use super::{Participant, Waiting};
+use crate::running::{Config, Family};
+use crate::server::{Host, Kind, Members, PartStatus, Value, gauge};
 
 impl<R: Resource> Participant<R> {
     /// Starts a node as the part `name` of `host`. Its peers are all hosts, including later ones.

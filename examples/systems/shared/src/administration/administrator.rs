@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate::host::{HostStatus, MemberChange};
+use quorate::internal::{AdminClient, Security, Selection};
 use quorate::{NodeId, TlsConfig};
-use quorate_host::internal::{AdminClient, Security, Selection};
 
 use crate::{Cluster, Failure};
 

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::{Index, LogId, Term};
-use quorate_host::internal::AnyRuntime;
+use quorate_transport::any_runtime::AnyRuntime;
 
 use super::{BackupError, BackupInfo};
 use crate::ClusterId;

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use quorate_host::internal::Value;
 use serde::de::{self, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
+
+use crate::server::Value;
 
 /// The keys of a configuration, with their values.
 pub(super) type Table = Vec<(String, Value)>;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use quorate_consensus::Membership;
 use quorate_consensus::raft::Raft;
 use quorate_core::Instant;
-use quorate_host::internal::{Reader, Value};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::document::{self, Table};
+use crate::server::{Reader, Value};
 use crate::{ClientConfig, Config, ConfigError};
 
 /// Writes the keys of [`Config::from_file`]. A value that no file may have is an error.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use quorate_consensus::Index;
 use quorate_core::{Instant, Runtime as _, Timer as _};
-use quorate_host::internal::{AnyRuntime, Place};
-use quorate_wal::data_dir::DataDir;
+use quorate_transport::any_runtime::AnyRuntime;
+use quorate_wal::data_dir::{DataDir, Place};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::engine::admin::backup::{Backup, BackupError, Pieces};

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_core::{NodeId, Wire as _};
-use quorate_host::internal::{Access, Right as HostRight};
 use quorate_transport::rpc;
 
 use crate::ClusterId;
@@ -11,6 +10,7 @@ use crate::engine::client::{ClientError, Right};
 use crate::engine::config::Config;
 use crate::engine::protocol::batch::Batch;
 use crate::engine::protocol::calls::{Call, Operation};
+use crate::server::{Access, Right as HostRight};
 
 #[derive(Debug)]
 pub(crate) struct Authorizer {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use quorate_host::internal::{AnyRuntime, Security};
+use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::rpc;
 
 use super::{Backend, ClientService, response};
@@ -15,6 +15,7 @@ use crate::engine::config::Config;
 use crate::engine::error::StartError;
 use crate::engine::protocol::calls::{BODY_BYTES_MAX, Reply};
 use crate::engine::server::sockets::AT_HOST;
+use crate::server::Security;
 
 /// The server for clients. Clones share it.
 #[derive(Clone)]

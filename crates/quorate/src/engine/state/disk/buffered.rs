@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use quorate_host::internal::Place;
+use quorate_wal::data_dir::Place;
 
 use super::data::{Data, Undo, or_unwind};
 use super::layout::Space;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::{Buf as _, Bytes};
 use quorate_consensus::LogId;
 use quorate_core::DecodeError;
-use quorate_host::internal::Place;
+use quorate_wal::data_dir::Place;
 
 use super::Data;
 use super::incoming::Incoming;

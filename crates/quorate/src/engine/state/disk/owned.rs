@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_host::internal::Place;
+use quorate_wal::data_dir::Place;
 
 use super::FullDisk;
 use crate::engine::error::{StartError, StopError};

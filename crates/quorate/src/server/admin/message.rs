@@ -1,0 +1,202 @@
+//! The wire format of the admin service's answers. `request.rs` has the requests.
+//!
+//! ```text
+//! survey                      u64 node | cluster | bool bootstrap | catalog | list of PART lines
+//!                             | list of plans | list of the names of recovered parts
+//! status                      u64 node | u64 identity or 0 | address or "" | list of hosts
+//!                             | list of unreachable | list of warnings | u64 refused
+//!                             | list of parts | list of the names of unopened parts
+//! statuses                    list of status | list of unreachable
+//! capture                     u64 session | u8 form | PART line
+//!
+//! part                        name | kind | bool live | bool ready | reason or "" | summary
+//!                             | list of u64 members | list of unreachable | list of warnings
+//! plan                        name | members in the settings, such as "1,2"
+//! host, unreachable           u64 node | text
+//! list                        varint count | items, each with its length as a varint
+//! ```
+//!
+//! Numbers and strings are encoded by `Wire`. A "PART line" is the text of a `PartFile`. Later
+//! versions may append fields to an answer or to a list item.
+
+use std::collections::BTreeMap;
+
+use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
+
+use super::{Statuses, encode};
+use crate::server::backup::{CaptureReply, Form};
+use crate::server::bootstrap::Survey;
+use crate::server::catalog::{Catalog, members_text, parse_members};
+use crate::server::part_file::PartFile;
+use crate::server::{HostStatus, PartStatus};
+
+impl Wire for Survey {
+    fn encode(&self, out: &mut BytesMut) {
+        self.node.0.encode(out);
+        self.cluster.encode(out);
+        self.may_bootstrap.encode(out);
+        self.catalog.to_string().encode(out);
+        put_list(self.active.iter().map(PartFile::to_string), out);
+        put_list(
+            self.planned.iter().map(|(name, members)| (name.clone(), members_text(members))),
+            out,
+        );
+        put_list(self.survivors.iter().cloned(), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let invalid = |field| DecodeError::Mismatch { field };
+        Ok(Self {
+            node: take_node(input)?,
+            cluster: take_text(input)?,
+            may_bootstrap: bool::decode(input)?,
+            catalog: Catalog::parse(&String::decode(input)?).ok_or_else(|| invalid("catalog"))?,
+            active: take_list(input, take_file)?,
+            planned: take_list(input, |item| {
+                let name = take_text(item)?;
+                let members = parse_members(&take_text(item)?).ok_or_else(|| invalid("members"))?;
+                Ok((name, members))
+            })?,
+            survivors: take_list(input, take_text)?,
+        })
+    }
+}
+
+impl Wire for CaptureReply {
+    fn encode(&self, out: &mut BytesMut) {
+        self.session.encode(out);
+        self.form.encode(out);
+        self.file.to_string().encode(out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            session: u64::decode(input)?,
+            form: Form::decode(input)?,
+            file: take_file(input)?,
+        })
+    }
+}
+
+impl Wire for Statuses {
+    fn encode(&self, out: &mut BytesMut) {
+        let answers: Vec<HostStatus> = self.0.values().flatten().cloned().collect();
+        put_list(answers.into_iter(), out);
+
+        let mut unreachable = BTreeMap::new();
+        for (node, status) in &self.0 {
+            if let Err(reason) = status {
+                unreachable.insert(*node, reason.clone());
+            }
+        }
+        put_texts_by_node(&unreachable, out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let answers: Vec<HostStatus> = take_list(input, HostStatus::decode)?;
+        let answers = answers.into_iter().map(|status| (status.node, Ok(status)));
+        let unreachable =
+            take_texts_by_node(input)?.into_iter().map(|(node, why)| (node, Err(why)));
+        Ok(Self(answers.chain(unreachable).collect()))
+    }
+}
+
+#[doc(hidden)]
+impl Wire for HostStatus {
+    fn encode(&self, out: &mut BytesMut) {
+        self.node.0.encode(out);
+        self.identity.unwrap_or(0).encode(out);
+        self.address.map(|address| address.to_string()).unwrap_or_default().encode(out);
+        put_texts_by_node(&self.hosts, out);
+        put_texts_by_node(&self.unreachable, out);
+        put_list(self.warnings.iter().cloned(), out);
+        self.refused.encode(out);
+        put_list(self.parts.iter().cloned(), out);
+        put_list(self.unopened.iter().cloned(), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            node: take_node(input)?,
+            identity: Some(u64::decode(input)?).filter(|identity| *identity != 0),
+            address: String::decode(input)?.parse().ok(),
+            hosts: take_texts_by_node(input)?,
+            unreachable: take_texts_by_node(input)?,
+            warnings: take_list(input, take_text)?,
+            refused: u64::decode(input)?,
+            parts: take_list(input, PartStatus::decode)?,
+            unopened: take_list(input, take_text)?,
+        })
+    }
+}
+
+#[doc(hidden)]
+impl Wire for PartStatus {
+    fn encode(&self, out: &mut BytesMut) {
+        self.name.encode(out);
+        self.kind.encode(out);
+        self.is_live.encode(out);
+        self.is_ready.encode(out);
+        self.reason.clone().unwrap_or_default().encode(out);
+        self.summary.encode(out);
+        put_list(self.members.iter().map(|node| node.0), out);
+        put_texts_by_node(&self.unreachable, out);
+        put_list(self.warnings.iter().cloned(), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            name: take_text(input)?,
+            kind: take_text(input)?,
+            is_live: bool::decode(input)?,
+            is_ready: bool::decode(input)?,
+            reason: Some(take_text(input)?).filter(|reason| !reason.is_empty()),
+            summary: take_text(input)?,
+            members: take_list(input, take_node)?,
+            unreachable: take_texts_by_node(input)?,
+            warnings: take_list(input, take_text)?,
+        })
+    }
+}
+
+/// Writes a list. Each item has a length prefix, so that readers can skip fields they do not know.
+pub(super) fn put_list(items: impl ExactSizeIterator<Item: Wire>, out: &mut BytesMut) {
+    varint::put(items.len() as u64, out);
+    for item in items {
+        encode(&item).encode(out);
+    }
+}
+
+pub(super) fn take_list<T, C: FromIterator<T>>(
+    input: &mut Bytes,
+    take_item: impl Fn(&mut Bytes) -> Result<T, DecodeError>,
+) -> Result<C, DecodeError> {
+    // An item takes at least two bytes, which bounds the count that a peer can claim.
+    let count = varint::take_count("count", 2, input)?;
+    (0..count).map(|_| take_item(&mut Bytes::decode(input)?)).collect()
+}
+
+fn put_texts_by_node(texts: &BTreeMap<NodeId, String>, out: &mut BytesMut) {
+    put_list(texts.iter().map(|(node, text)| (node.0, text.clone())), out);
+}
+
+fn take_texts_by_node(input: &mut Bytes) -> Result<BTreeMap<NodeId, String>, DecodeError> {
+    take_list(input, |item| Ok((take_node(item)?, take_text(item)?)))
+}
+
+fn take_file(input: &mut Bytes) -> Result<PartFile, DecodeError> {
+    PartFile::parse(&String::decode(input)?).ok_or(DecodeError::Mismatch { field: "part" })
+}
+
+pub(super) fn take_node(input: &mut Bytes) -> Result<NodeId, DecodeError> {
+    u64::decode(input).map(NodeId)
+}
+
+fn take_text(input: &mut Bytes) -> Result<String, DecodeError> {
+    Ok(printable(&String::decode(input)?))
+}
+
+/// Replaces control characters, because text from a peer ends up in logs and terminals.
+pub(super) fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}

@@ -1,0 +1,269 @@
+//! Restore and recovery, which prepare the directory of a stopped host.
+//!
+//! A restore brings back the data of a backup, and a recovery continues with the data that is left.
+//! Only the application knows the types of its parts, so both just leave files for the next start,
+//! where `restore/resume.rs` finishes the job.
+//!
+//! ```text
+//! NAME/RESTORE.logs    a log image, from which the host recreates the part's logs
+//! NAME/RESTORE.state   a `Node` backup, from which the part starts as a single-node cluster
+//! NAME/REGROW          the members that this node has yet to add, such as `2,3`; includes
+//!                      the node itself until the other hosts have confirmed the restore
+//! NAME/RECOVERING      empty; a part without peers has yet to store that its data may be old
+//! host.recover         lines with a part name (`*` for all), then `survivor` or `loss`
+//! ```
+
+mod resume;
+
+use std::collections::BTreeSet;
+use std::io::{self, Read, Seek};
+use std::time::UNIX_EPOCH;
+
+use quorate_core::{Disk as _, File as _, NodeId};
+use quorate_transport::any_runtime::background_runtime;
+use quorate_transport::directory::StartError;
+use quorate_wal::data_dir::{DataDir, Place};
+
+use super::admin::Selection;
+use super::backup::{Block, BlockReader, Form, Section};
+use super::bootstrap::list;
+use super::catalog::members_text;
+use super::context::Disks;
+use super::opening::has_data;
+use super::part_file::PartFile;
+use super::preamble::check_part_name;
+use super::root::HostDirectory;
+use crate::server::{AdminError, BackupInfo, HostBuilder, HostConfig};
+
+pub use self::resume::Recovery;
+pub(super) use self::resume::{Recoveries, import_restored, mark_recovery, read_pending_members};
+
+impl HostBuilder {
+    /// Restores this host's data from a [backup](crate::Host::backup). An empty `parts` selects all
+    /// parts. This call blocks. Run it on every host while they are stopped, and then start them.
+    ///
+    /// The whole backup is verified first, and an interrupted restore can be retried. Until the
+    /// parts have started, the disk needs room for two copies of the data.
+    ///
+    /// A `Node` restarts as a single-node cluster on its member with the lowest id, and then adds
+    /// the other members as voters. It serves once a majority of them runs with the same backup.
+    /// Parts without Raft need hosts with the same ids as before, but the addresses may differ.
+    ///
+    /// # Errors
+    ///
+    /// [`AdminError`] if the backup is corrupt, or a part already has data. In both cases, no part
+    /// has been changed.
+    pub fn restore(
+        self,
+        mut backup: impl Read + Seek,
+        parts: &[&str],
+    ) -> Result<BackupInfo, AdminError> {
+        // First pass: verify the backup and the directories.
+        let mut outline = BlockReader::open(&mut backup)?.into_outline()?;
+        let selection = Selection::of(parts);
+        selection
+            .check(outline.info.parts.keys().map(String::as_str))
+            .map_err(AdminError::failed)?;
+        outline.info.parts.retain(|name, _| selection.includes(name));
+
+        let (config, disks) = self.into_disks()?;
+        let mut root = HostDirectory::open(&config, &disks)?;
+        for section in
+            outline.sections.iter().filter(|section| selection.includes(&section.file.name))
+        {
+            check_restorable(section, &config, &disks.of_part(&section.file.name)?)?;
+        }
+
+        // Save the catalog first. If the restore is interrupted, it keeps the parts from
+        // bootstrapping as new, empty ones.
+        root.catalog.merge(&outline.catalog);
+        let time = outline.info.time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        for name in outline.info.parts.keys() {
+            root.catalog.note_restore(name, millis);
+        }
+        root.catalog.save(&disks.of_host()?)?;
+
+        // Second pass: copy the sections that belong to this host.
+        backup.rewind()?;
+        let mut blocks = BlockReader::open(backup)?;
+        let mut block = blocks.next_block()?;
+        loop {
+            block = match block {
+                Block::Section(section)
+                    if selection.includes(&section.file.name)
+                        && is_for_this_host(&section, &config) =>
+                {
+                    let directory = DataDir::create(disks.of_part(&section.file.name)?)?;
+                    copy_section(section, &config, &mut blocks, &directory)?
+                }
+                Block::End { .. } => return Ok(outline.info),
+                _ => blocks.next_block()?,
+            };
+        }
+    }
+
+    /// Makes the next start continue with the data that is left. Writes that were only on the lost
+    /// disks are gone. An empty `parts` selects all parts. This call blocks.
+    ///
+    /// If most disks are lost, stop all hosts, and keep only the directory of the `survivor`. Call
+    /// this for each host, start them, and [add](crate::Host::add) the empty ones.
+    ///
+    /// Without a `survivor`, this host only accepts the loss of data that no peer has a copy of,
+    /// such as that of a `Participant`. The other hosts can keep running.
+    ///
+    /// # Errors
+    ///
+    /// [`AdminError`] if the host runs, has no such part, or is a survivor without data.
+    pub fn recover(self, survivor: Option<NodeId>, parts: &[&str]) -> Result<(), AdminError> {
+        if let Some(unknown) = survivor.filter(|node| !self.config.peers.contains_key(node)) {
+            return Err(AdminError::failed(format!("{unknown} is not among the `peers`")));
+        }
+        for name in parts {
+            check_part_name(name)?;
+        }
+
+        let (config, disks) = self.into_disks()?;
+        let root = HostDirectory::open(&config, &disks)?;
+        let is_survivor = survivor == Some(config.node);
+        if is_survivor && root.stored_parts.is_empty() {
+            return Err(AdminError::failed("the survivor has no data: check its id, and `data`"));
+        }
+
+        // A wiped host has no catalog against which to check the names.
+        if root.catalog.identity.is_some() {
+            let known = root.catalog.names_at(config.node);
+            Selection::of(parts).check(known).map_err(AdminError::failed)?;
+        }
+
+        // Append, so that earlier commands for other parts still apply.
+        let directory = DataDir::new(disks.of_host()?.open()?);
+        let role = if is_survivor { SURVIVOR } else { "loss" };
+        let mut text = directory.read(RECOVER)?.unwrap_or_default();
+        for name in if parts.is_empty() { &[ALL_PARTS] } else { parts } {
+            text.extend_from_slice(format!("{name} {role}\n").as_bytes());
+        }
+        Ok(directory.replace(RECOVER, &text)?)
+    }
+
+    fn into_disks(self) -> Result<(HostConfig, Disks), StartError> {
+        self.config.check()?;
+        let runtime =
+            self.runtime.map_or_else(background_runtime, Ok).map_err(StartError::Thread)?;
+        let disks = Disks::new(&self.config, &runtime, self.open_disk);
+        Ok((self.config, disks))
+    }
+}
+
+/// Fails if the section belongs to an unknown host, or if restoring it would overwrite data.
+fn check_restorable(
+    section: &Section,
+    config: &HostConfig,
+    place: &Place,
+) -> Result<(), AdminError> {
+    let name = &section.file.name;
+    if section.form == Form::Logs && !config.peers.contains_key(&section.node) {
+        return Err(AdminError::failed(format!(
+            "`{name}` has data of {}, and needs hosts with these ids: correct `peers`, or name \
+             other parts",
+            list(&section.members)
+        )));
+    }
+
+    let Some(directory) = DataDir::find(place)? else { return Ok(()) };
+    let is_held = PartFile::read(&directory)?.is_some_and(|file| file.is_held);
+    if has_data(&directory)? && !is_held && !is_restoring(place)? {
+        let path = place.path().display();
+        let reason = format!("{path} has data of `{name}`: move it away, or name other parts");
+        return Err(AdminError::failed(reason));
+    }
+    Ok(())
+}
+
+/// Returns whether the directory has a backup that its part has yet to import.
+pub(super) fn is_restoring(place: &Place) -> io::Result<bool> {
+    Ok(place.has(LOGS)? || place.has(STATE)?)
+}
+
+/// Returns whether this host restores `section`. A replicated state goes only to the member with
+/// the lowest id, which then transfers it to the others.
+fn is_for_this_host(section: &Section, config: &HostConfig) -> bool {
+    match section.form {
+        Form::Logs => section.node == config.node,
+        Form::State => new_members(section, config).first() == Some(&config.node),
+    }
+}
+
+/// Returns the members of a restored state: the previous members that are still hosts, or all hosts
+/// if there are none. A main part always gets all hosts.
+fn new_members(section: &Section, config: &HostConfig) -> BTreeSet<NodeId> {
+    let hosts: BTreeSet<NodeId> = config.peers.keys().copied().collect();
+    let remaining = &section.members & &hosts;
+    if remaining.is_empty() || config.is_main_part(&section.file.name) { hosts } else { remaining }
+}
+
+/// Copies the data of a section into the directory of its part. Returns the first block after it.
+fn copy_section(
+    section: Section,
+    config: &HostConfig,
+    blocks: &mut BlockReader<impl Read>,
+    directory: &DataDir,
+) -> Result<Block, AdminError> {
+    clear(directory)?;
+    for name in [LOGS, STATE, UNFINISHED, REGROW] {
+        directory.remove(name)?;
+    }
+
+    // The copy may have filled the disk, which the other parts need too.
+    let block = copy_data(blocks, directory).inspect_err(|_| _ = directory.remove(UNFINISHED))?;
+
+    let mut file = section.file.clone();
+    if section.form == Form::State {
+        file.members = new_members(&section, config);
+        directory.replace(REGROW, members_text(&file.members).as_bytes())?;
+    }
+    file.save(&directory.place())?;
+
+    // The rename commits the restore. Before it, a start finds no data, and holds the part.
+    let disk = directory.place().open()?;
+    disk.rename(UNFINISHED, if section.form == Form::State { STATE } else { LOGS })?;
+    disk.sync_dir()?;
+    Ok(block)
+}
+
+/// Writes the next blocks of data into the file `UNFINISHED`. Returns the first block after them.
+fn copy_data(
+    blocks: &mut BlockReader<impl Read>,
+    directory: &DataDir,
+) -> Result<Block, AdminError> {
+    let copy = directory.place().open()?.create_new(UNFINISHED)?;
+
+    let mut offset = 0;
+    let mut block = blocks.next_block()?;
+    while let Block::Data(data) = block {
+        copy.write_all_at(offset, &data)?;
+        offset += data.len() as u64;
+        block = blocks.next_block()?;
+    }
+    copy.sync_data()?;
+    Ok(block)
+}
+
+/// Moves the files left by a held part or an interrupted import into a subdirectory.
+fn clear(directory: &DataDir) -> io::Result<()> {
+    let is_data = |name: &str| ![LOGS, STATE, UNFINISHED, REGROW, RECOVERING].contains(&name);
+    directory.resume_set_aside(is_data)?;
+    if has_data(directory)? {
+        directory.set_aside(is_data)?;
+    }
+    Ok(())
+}
+
+const LOGS: &str = "RESTORE.logs";
+const STATE: &str = "RESTORE.state";
+const UNFINISHED: &str = "RESTORE.new";
+const REGROW: &str = "REGROW";
+const RECOVERING: &str = "RECOVERING";
+const RECOVER: &str = "host.recover";
+pub(super) const ALL_PARTS: &str = "*";
+const SURVIVOR: &str = "survivor";

@@ -1,0 +1,147 @@
+//! Threads, sockets and directories of the system.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::executor::block_on;
+use futures::future::join_all;
+use quorate::consensus::Register;
+use quorate::crdt::Replicated;
+use quorate::host::{Config, MemberChange};
+use quorate::internal::{AdminClient, Security, Selection};
+use quorate::{Bytes, Host, HostConfig, NodeId};
+use quorate_crdt::OrSet;
+use quorate_harness::Site;
+use quorate_transactions::saga::{SagaId, Sagas};
+
+use super::{Service, assert_has, trips, write};
+use crate::server::site::host_config;
+
+#[test]
+fn all_kinds_work_without_tokio() {
+    let directory = tempfile::tempdir().unwrap();
+    let hosts = block_on(Host::start_local(&directory)).unwrap();
+    let services = hosts.map(|host| block_on(Service::on(host)));
+    block_on(async {
+        for service in &services {
+            service.store.ready().await.unwrap();
+            service.cluster.joined(Duration::from_secs(60)).await.unwrap();
+        }
+        write(&services, 1).await;
+        services[0].assert_copies(1).await;
+        join_all(services.iter().map(|service| service.host.stop())).await;
+    });
+}
+
+#[tokio::test]
+async fn steps_have_their_own_thread_and_the_runtime_of_the_caller() {
+    let directory = tempfile::tempdir().unwrap();
+    let hosts = Host::start_local(&directory).await.unwrap();
+    let (sender, seen) = std::sync::mpsc::channel();
+    let step = move |_| {
+        let sender = sender.clone();
+        async move {
+            let of_task = tokio::spawn(async { std::thread::current() }).await.unwrap();
+            sender.send([std::thread::current(), of_task]).unwrap();
+            Ok(Bytes::new())
+        }
+    };
+    let sagas = Sagas::on(&hosts[0], "sagas", trips(), step).await.unwrap();
+    sagas.start(SagaId(1), "trip", "").await.unwrap();
+
+    let [of_step, of_task] = seen.try_recv().unwrap();
+    assert_eq!(of_step.name(), Some("quorate-user"));
+    assert_eq!(of_task.id(), std::thread::current().id());
+    join_all(hosts.iter().map(Host::stop)).await;
+}
+
+#[tokio::test]
+async fn force_removes_a_host_whose_sagas_run_nowhere() {
+    let site = Site::new();
+    let start = async |id| Host::start(host_config(&site, id, &[1, 2])).await.unwrap();
+    let (first, second) = tokio::join!(start(1), start(2));
+    let step = |_| async { Ok(Bytes::new()) };
+    let sagas = Sagas::on(&second, "sagas", trips(), step).await.unwrap();
+    sagas.start(SagaId(1), "trip", "").await.unwrap();
+    second.stop().await;
+
+    let without_sagas = start(2).await;
+    assert_has(first.remove(NodeId(2)).await.unwrap_err(), "use force");
+
+    let (addresses, timeout) = ([site.address(1)], Duration::from_secs(60));
+    let tool = AdminClient::connect(&addresses, &Security::default(), None, timeout).await.unwrap();
+    let removal = MemberChange::Remove { node: NodeId(2), is_forced: true };
+    let report = tool.change(removal, Selection::default()).await.unwrap();
+    assert_eq!(report, "sagas: the data of n2 stays in its directory\n");
+    tokio::join!(first.stop(), without_sagas.stop());
+}
+
+#[tokio::test]
+async fn values_move_onto_hosts_node_by_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let sites = [Site::new(), Site::new()];
+    let [former_peers, peers] = sites.each_ref().map(addresses);
+    let former_data = |node: NodeId| directory.path().join(format!("former-{node}"));
+    let mut nodes = BTreeMap::new();
+    for node in NODES {
+        let config = Config::new(node, former_data(node), former_peers.clone());
+        nodes.insert(node, Replicated::start(config).await.unwrap());
+    }
+
+    let mut hosts = Vec::new();
+    for (round, node) in NODES.into_iter().enumerate() {
+        for (id, writer) in &nodes {
+            let element = format!("{round} {id}");
+            writer.value::<OrSet<String>>("set").write(|it| it.add(element)).await.unwrap();
+        }
+        nodes[&node].stop().await;
+
+        let mut config =
+            HostConfig::new(node, directory.path().join(node.to_string()), peers.clone());
+        config.bootstrap = true;
+        let part = config.parts.entry("carts".into()).or_default();
+        part.data = Some(former_data(node));
+        part.former_peers = former_peers.clone();
+        hosts.push(Host::start(config).await.unwrap());
+        nodes.insert(node, Replicated::on(&hosts[round], "carts").await.unwrap());
+
+        for reader in nodes.values() {
+            let set = reader.value::<OrSet<String>>("set");
+            let mut changes = set.changes();
+            while set.read(OrSet::len).await != Ok(3 * (round + 1)) {
+                tokio::time::timeout(Duration::from_secs(60), changes.next())
+                    .await
+                    .unwrap()
+                    .unwrap();
+            }
+            assert_eq!(reader.members().await.unwrap(), former_peers);
+        }
+    }
+    join_all(hosts.iter().map(Host::stop)).await;
+}
+
+#[tokio::test]
+async fn a_register_without_a_host_checks_writes_and_explains_other_voters() {
+    let directory = tempfile::tempdir().unwrap();
+    let site = Site::new();
+    let peers = addresses(&site);
+    let config = |id: u64, count| {
+        let data = directory.path().join(id.to_string());
+        let mut config = Config::new(NodeId(id), data, peers.clone().into_iter().take(count));
+        config.program = Some(id);
+        config
+    };
+    let _old = Register::<u8>::start(config(2, 2)).await.unwrap();
+    let new = Register::<u16>::start(config(1, 2)).await.unwrap();
+    assert_has(new.write(300).await.unwrap_err(), "n2 runs a version");
+    new.write(3).await.unwrap();
+
+    new.stop().await;
+    assert_has(Register::<u8>::start(config(1, 3)).await.unwrap_err(), "the members are fixed");
+}
+
+fn addresses(site: &Site) -> BTreeMap<NodeId, String> {
+    NODES.map(|node| (node, site.address(node.0))).into()
+}
+
+const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
