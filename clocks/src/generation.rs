@@ -60,7 +60,7 @@ pub enum Seen {
     /// The message has a newer generation. Make that generation durable, report it with
     /// [`persisted`](GenerationClock::persisted), and handle the message after that.
     Newer,
-    /// The generation is more than 2^48 after the current one, which no correct node can have
+    /// The generation is more than 2^53 after the current one, which no correct node can have
     /// reached. Drop the message: accepting it could use up the counter.
     Absurd,
 }
@@ -171,5 +171,6 @@ impl TryFrom<UncheckedClock> for GenerationClock {
     }
 }
 
-/// The same limit as for Lamport clocks. No correct node advances this far at once.
-const MAX_STEP: u64 = 1 << 48;
+/// No correct node advances this far at once. Fencing tokens may begin at the microseconds since
+/// 1970, which stay below this limit until the year 2255.
+const MAX_STEP: u64 = 1 << 53;

@@ -18,7 +18,8 @@ use crate::store::{Dotted, Entry, Store, Update, by_writer};
 ///
 /// Rights belong to an id. A replica that takes a new id gets the rights of its old one with
 /// [`take_over`](Self::take_over). A copy that was restored from an old file has forgotten what it
-/// has spent since.
+/// has spent since. A [`Replicator`](crate::Replicator) therefore spends nothing after a start
+/// until a peer has confirmed its log.
 ///
 /// A copy from serde or from [`fork`](Self::fork) has no rights, or both copies could spend them.
 /// To continue after a restart, merge the stored value into `BoundedCounter::new(id)`.
@@ -274,6 +275,10 @@ impl Value for BoundedCounter {
 
     fn is_movable(_: &Account) -> bool {
         false
+    }
+
+    fn spent(account: &Account) -> u128 {
+        account.spent()
     }
 }
 

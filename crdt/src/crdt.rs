@@ -345,6 +345,11 @@ pub trait Value: Sized {
         true
     }
 
+    /// Returns the rights that the writer of an entry has used or given away.
+    fn spent(_payload: &Self::Payload) -> u128 {
+        0
+    }
+
     /// Returns whether a replicator must keep all garbage, because it may not know all members.
     fn keeps_garbage(&self) -> bool {
         false

@@ -34,6 +34,7 @@ mod commands;
 mod future_times;
 mod storable;
 mod stored;
+mod token;
 mod trial;
 mod view;
 
@@ -55,6 +56,7 @@ use crate::store::{Dotted, Entry};
 pub use self::changes::{Changes, ChangesError, Subscriber};
 pub use self::commands::Seen;
 pub use self::storable::{Element, Storable};
+pub use self::token::{ParseTokenError, Token};
 pub use self::trial::{Questions, Staged};
 
 /// The name of the value in which a driver lists the members. While a change of that list is
@@ -221,6 +223,10 @@ impl Value for Named {
 
     fn is_movable(content: &Content) -> bool {
         content.is_movable()
+    }
+
+    fn spent(content: &Content) -> u128 {
+        content.spent()
     }
 
     fn keeps_garbage(&self) -> bool {

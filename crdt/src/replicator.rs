@@ -105,8 +105,14 @@ use crate::{Delta, ReplicaId};
 /// ```
 ///
 /// A restored node gets its lost changes back from its peers. Until then, its writes can resurrect
-/// elements whose tombstones were collected, and a [`BoundedCounter`](crate::BoundedCounter) can
-/// spend its rights twice. If several nodes were restored, call [`renew`](Self::renew) on each.
+/// elements whose tombstones were collected. If several nodes were restored, call
+/// [`renew`](Self::renew) on each.
+///
+/// A restored [`BoundedCounter`](crate::BoundedCounter) would spend its rights twice. After each
+/// start, spending therefore fails as [`WriteError::Unconfirmed`] until this node has caught up
+/// with one peer, or with all peers if the log turns out to be old. A node without peers spends at
+/// once. A spending can still be repeated if only an absent peer has stored it, or if it was made
+/// under an id that the backup lacks, which needs a start while some peer was down.
 ///
 /// # Garbage collection
 ///
@@ -192,6 +198,8 @@ pub struct Replicator<T: Crdt> {
     fingerprint: u64,
     /// Whether the peers have confirmed the id under which this node writes.
     identity: Identity,
+    /// Whether a peer has confirmed that the log lacks no spending of this node.
+    is_log_confirmed: bool,
     peers: BTreeMap<NodeId, Peer>,
     /// The recent changes, from which peers are updated without a full comparison.
     recent: Recent,
@@ -201,6 +209,9 @@ pub struct Replicator<T: Crdt> {
     /// Identifies this start of the node.
     generation: Generation,
     last_change: Option<Dot<ReplicaId>>,
+    /// The last change, if it is a write of this node. By causality, a copy that has it has all
+    /// changes of this one.
+    covering_change: Option<Dot<ReplicaId>>,
     /// The changes whose author has not yet announced who has them.
     spreading: Spreading,
     /// The last delta of each peer, while it waits for the changes that it builds on.
@@ -248,12 +259,15 @@ where
             value,
             fingerprint,
             identity: Identity::Confirmed,
+            // An empty log has no rights that it could spend twice.
+            is_log_confirmed: logged_id.is_none(),
             recent: Recent::default(),
             log,
             outputs: Outputs::default(),
             random,
             generation,
             last_change: None,
+            covering_change: None,
             spreading: Spreading::default(),
             waiting_deltas: BTreeMap::new(),
             wake_at: None,
@@ -304,6 +318,16 @@ where
         }
         self.update_deadline();
         Ok(result)
+    }
+
+    /// Sends the changes of this node as soon as they are durable, without the wait for
+    /// [`Config::sync_interval`]. Changes that are made during a transfer share the next one.
+    pub fn flush(&mut self, now: Instant) {
+        self.update_clock(now);
+        for peer in self.peers.values_mut() {
+            peer.schedule_push(self.now);
+        }
+        self.update_deadline();
     }
 
     /// Sets the members of the group. Add a new member at all existing ones before you start it.
@@ -400,6 +424,12 @@ where
         &mut self.value
     }
 
+    /// Returns a change that implies all others of this node, if there is one.
+    #[cfg(feature = "named")]
+    pub(crate) const fn covering_change(&self) -> Option<Dot<ReplicaId>> {
+        self.covering_change
+    }
+
     /// Returns each peer, and whether it has reported all of `dots`, which this node has seen.
     #[cfg(feature = "named")]
     pub(crate) fn reports(
@@ -412,10 +442,7 @@ where
     /// Returns the peers that have not reported yet, or that have changes which this node lacks.
     #[must_use]
     pub fn peers_ahead(&self) -> Vec<NodeId> {
-        let has_no_more = |peer: &Peer| {
-            peer.is_current && peer.view.as_ref().is_some_and(|view| view.extra.is_empty())
-        };
-        self.peers.iter().filter(|(_, peer)| !has_no_more(peer)).map(|(node, _)| *node).collect()
+        self.peers.iter().filter(|(_, peer)| peer.may_be_ahead()).map(|(node, _)| *node).collect()
     }
 
     fn update_clock(&mut self, now: Instant) {
@@ -434,6 +461,7 @@ where
     fn advance(&mut self) {
         if !self.identity.is_lost() {
             self.check_identity();
+            self.confirm_log();
             self.continue_spreading();
             self.continue_collection();
             self.recent.forget(self.now, |dots| self.peers.values().all(|peer| peer.has(dots)));

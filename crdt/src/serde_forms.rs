@@ -116,7 +116,12 @@ quorate_core::serde_settings! {
     defaults: Config::new(node, members),
     check: quorate_core::settings::always_valid,
     required { node: NodeId, members: BTreeSet<NodeId> }
-    readable { sync_interval: Duration, ack_timeout: Duration, audit_interval: Duration }
+    readable {
+        sync_interval: Duration,
+        copy_timeout: Duration,
+        ack_timeout: Duration,
+        audit_interval: Duration,
+    }
     plain {
         peers: Option<BTreeSet<NodeId>>,
         max_buffered_bytes: usize,

@@ -116,13 +116,17 @@ fn of_two_concurrent_takeovers_one_keeps_the_rights() {
 
 #[test]
 fn a_takeover_leaves_what_the_node_has_spent_under_another_id() {
-    let mut cluster = Cluster::<BoundedCounter>::new(2, |_| {});
+    let mut cluster = Cluster::<BoundedCounter>::new(3, |_| {});
     cluster.write(0, |quota| quota.add(10));
     cluster.write(1, |quota| quota.add(50));
     cluster.run_for(1);
     let gone = cluster.nodes[0].replicator.replica_of(cluster.nodes[0].config.node);
+    // Without the answer of this peer, the restarted node spends under a new id.
+    cluster.isolate(2);
     cluster.restart(0);
+    cluster.run_for(1);
     assert_eq!(cluster.write(0, |quota| quota.subtract(4)), Ok(()));
+    cluster.cut.clear();
     cluster.run_for(1);
     cluster.start_on(0, Vec::new());
     cluster.run_for(1);

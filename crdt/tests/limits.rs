@@ -121,9 +121,9 @@ fn changes_travel_through_the_center_of_a_star() {
     assert!((0..3).all(|at| cluster.value(at).iter().eq(&[1, 2])));
 }
 
-/// Returns two nodes. Node 1 has received the right to subtract 4, and has never written.
+/// Returns three nodes. Node 1 has received the right to subtract 4, and has never written.
 fn with_received_rights() -> Cluster<BoundedCounter> {
-    let mut cluster = Cluster::<BoundedCounter>::new(2, |_| {});
+    let mut cluster = Cluster::<BoundedCounter>::new(3, |_| {});
     cluster.write(0, |quota| quota.add(10));
     cluster.run_for(1);
     let to = cluster.nodes[0].replicator.replica_of(NodeId(1)).expect("the peer has answered");
@@ -135,14 +135,37 @@ fn with_received_rights() -> Cluster<BoundedCounter> {
 #[test]
 fn received_rights_survive_restarts() {
     let mut cluster = with_received_rights();
-    cluster.isolate(1);
+    // Without the answer of this peer, each run writes under a new id.
+    cluster.isolate(2);
     for left in [3, 2] {
         cluster.restart(1);
+        cluster.run_for(1);
         assert!(cluster.write(1, |quota| quota.subtract(5)).is_err());
         assert_eq!(cluster.write(1, |quota| quota.subtract(1)), Ok(()));
         assert_eq!(cluster.value(1).rights(), left);
         cluster.run_for(1);
     }
+}
+
+#[test]
+fn a_restarted_node_moves_no_rights_until_a_peer_has_answered() {
+    let mut cluster = with_received_rights();
+    let owner = cluster.nodes[0].replicator.replica_of(NodeId(0)).unwrap();
+    cluster.isolate(1);
+    cluster.restart(1);
+    cluster.run_for(1);
+
+    let now = cluster.now;
+    let node = &mut cluster.nodes[1].replicator;
+    assert_eq!(node.write(now, |quota| quota.add(1)), Ok(()));
+    node.renew(now);
+    assert_eq!(node.write(now, |quota| quota.subtract(1)), Err(WriteError::Unconfirmed));
+    assert_eq!(node.write(now, |quota| quota.transfer(owner, 1)), Err(WriteError::Unconfirmed));
+    assert_eq!(node.write(now, |quota| quota.take_over(owner)), Err(WriteError::Unconfirmed));
+
+    cluster.cut.clear();
+    cluster.run_for(5);
+    assert_eq!(cluster.write(1, |quota| quota.subtract(5)), Ok(()));
 }
 
 #[test]

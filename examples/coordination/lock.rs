@@ -20,7 +20,7 @@ use std::time::Duration;
 use members::{Input, Members, Result, this_member};
 use parking_lot::Mutex;
 use quorate::Config;
-use quorate::coordination::{ConsistentCore, Txn};
+use quorate::coordination::{ConsistentCore, Failed, Refused, Txn};
 use quorate_clocks::{Generation, GenerationClock, Seen};
 use quorate_harness::Signal;
 use quorate_transport::Tokio;
@@ -55,8 +55,11 @@ async fn write_report(config: Config, mut input: Input) -> Result {
     println!("part 2: {}", write(2).await?.body.escape_ascii());
 
     // The store checks the token of its own writes.
-    let applied = core.txn(Txn::under(&lock).put("report author", id.to_string())).await?;
-    println!("store: {}", if applied.succeeded { "accepted" } else { "refused" });
+    match core.txn(Txn::under(&lock).put("report author", id.to_string())).await {
+        Ok(_) => println!("store: accepted"),
+        Err(Failed::Refused(Refused::LockLost(_))) => println!("store: refused"),
+        Err(error) => return Err(error.into()),
+    }
 
     lock.lost().await;
     println!("lost");

@@ -39,14 +39,12 @@ async fn schedule(core: &ConsistentCore, id: u64) -> Result {
             let run = Txn::under(&lead)
                 .put(format!("runs/{job}/{}", lead.token()), format!("{job} {id}"))
                 .put("next job", (job + 1).to_string());
-            if !core.txn(run).await?.succeeded {
-                return Ok(());
-            }
+            core.txn(run).await?;
             job += 1;
         }
     };
     loop {
-        // An outage ends the leadership, and must not end the scheduler.
+        // An outage or a lost lock ends the leadership, and must not end the scheduler.
         if let Err(error) = lead_once().await {
             eprintln!("n{id} campaigns again: {error}");
             sleep(Duration::from_secs(1)).await;

@@ -9,7 +9,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use quorate::{Client, ClientConfig, Config, Node, Query, StartError, StateMachine, StopError};
+use quorate::{
+    Client, ClientConfig, Config, Node, Query, StartError, StateMachine, StopError, host,
+};
 use serde::{Deserialize, Serialize};
 
 /// The state that every node holds: how many votes each name has.
@@ -61,12 +63,18 @@ async fn main() -> ExitCode {
 
 /// Returns whether each further start would end in the same way.
 fn needs_operator(error: &(dyn Error + 'static)) -> bool {
-    use StartError::{HalfRestored, NotAPeer, OtherCluster, OtherNode};
+    use StartError::{HalfRestored, OtherCluster, OtherNode};
     use StopError::{Diverged, Forked, Replaced, Superseded, Unreadable, Yielded};
 
     let cannot_start = matches!(
         error.downcast_ref(),
-        Some(HalfRestored { .. } | NotAPeer { .. } | OtherCluster { .. } | OtherNode { .. })
+        Some(
+            HalfRestored { .. }
+                | StartError::Config(_)
+                | StartError::Host(host::StartError::OtherOwner { .. })
+                | OtherCluster { .. }
+                | OtherNode { .. }
+        )
     );
     let cannot_continue = matches!(
         error.downcast_ref(),

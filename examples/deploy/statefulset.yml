@@ -5,12 +5,12 @@
 #     --from-file=certs/n1.pem --from-file=certs/n2.pem --from-file=certs/n3.pem \
 #     --from-file=certs/n1.key --from-file=certs/n2.key --from-file=certs/n3.key
 #   kubectl apply -f statefulset.yml
+#   quorate init
 #
 # Each pod can read the keys of all three nodes, which trust each other anyway. Run `quorate` in a
 # pod of its own, with admin.pem, admin.key and the addresses poll-N.poll:7200. For a restore, scale
-# to 0, empty all volumes, and run `quorate restore` with the volume, the user and the settings of
-# poll-1. Set `founders = []` and `creates_directory = true`, scale to 3, and run
-# `quorate add N poll-N.poll:7100` for 2 and 3.
+# to 0, empty all volumes, run `quorate restore` with the volume, the user and the settings of each
+# pod, and scale to 3.
 
 apiVersion: v1
 kind: ConfigMap
@@ -18,10 +18,6 @@ metadata:
   name: poll
 data:
   node.toml: |
-    # The three pods are the founders. Once they are ready, turn the next lines on, so that they
-    # never found a second cluster, and start on an empty volume only if you allow it.
-    # founders = []
-    # creates_directory = false
     data = "/var/lib/poll/data"
     listen = "0.0.0.0:7100"
     client_address = "0.0.0.0:7200"
@@ -67,7 +63,7 @@ spec:
   serviceName: poll
   replicas: 3
   ordinals: {start: 1}
-  # Founders wait for each other.
+  # `quorate init` needs all three pods.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: poll}

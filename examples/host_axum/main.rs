@@ -10,7 +10,8 @@ use std::{env, io};
 
 use axum::Router;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use axum::serve::ListenerExt as _;
 use quorate::crdt::{OrSet, Replicated};
@@ -40,8 +41,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind(address).await?.tap_io(|socket| _ = socket.set_nodelay(true));
 
     // book: start
-    let config = HostConfig::from_file(settings)?;
-    let host = Host::start(config).await?;
+    let host = Host::start(HostConfig::from_file(settings)?).await?;
     let shop = Shop {
         poll: Node::on(&host, "poll").await?,
         carts: Replicated::on(&host, "carts").await?,
@@ -71,7 +71,8 @@ fn routes(shop: Shop) -> Router {
 }
 
 type Shared = State<Arc<Shop>>;
-type Reply = Result<String, (StatusCode, String)>;
+type Failure = (StatusCode, String);
+type Reply = Result<String, Failure>;
 
 async fn vote(shop: Shared, Path(name): Path<String>) -> Reply {
     let votes = shop.poll.write(name).await;
@@ -83,13 +84,22 @@ async fn count_votes(shop: Shared, Path(name): Path<String>) -> Reply {
     Ok(format!("{}\n", votes.map_err(failed)?))
 }
 
-async fn add_item(shop: Shared, Path(name): Path<String>, item: String) -> Reply {
-    let added = shop.carts.value::<OrSet<String>>(name).write(|cart| cart.add(item)).await;
-    added.map_err(failed)?;
-    Ok("added\n".to_owned())
+async fn add_item(
+    shop: Shared,
+    Path(name): Path<String>,
+    item: String,
+) -> Result<impl IntoResponse, Failure> {
+    let added = shop.carts.value(name).write_with_receipt(|cart| OrSet::add(cart, item)).await;
+    let token = added.map_err(failed)?.token;
+    Ok(([(READ_AFTER, token.to_string())], "added\n"))
 }
 
-async fn list_items(shop: Shared, Path(name): Path<String>) -> Reply {
+async fn list_items(shop: Shared, Path(name): Path<String>, headers: HeaderMap) -> Reply {
+    // A load balancer may have sent the client's last write to another host.
+    if let Some(text) = headers.get(READ_AFTER) {
+        let token = text.to_str().map_err(bad_request)?.parse().map_err(bad_request)?;
+        shop.carts.wait_for(token).await.map_err(failed)?;
+    }
     let list = shop.carts.value::<OrSet<String>>(name).read(|cart| lines(cart.iter())).await;
     list.map_err(failed)
 }
@@ -115,8 +125,12 @@ fn lines(items: impl Iterator<Item: ToString>) -> String {
 }
 
 /// A failed write may have had its effect, so this is not 503, which clients would repeat.
-fn failed(error: impl Error) -> (StatusCode, String) {
+fn failed(error: impl Error) -> Failure {
     (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))
+}
+
+fn bad_request(error: impl Error) -> Failure {
+    (StatusCode::BAD_REQUEST, format!("{error}\n"))
 }
 
 /// Returns a future that is ready after SIGTERM, or on Windows after Ctrl-C.
@@ -128,3 +142,6 @@ fn termination() -> io::Result<impl Future<Output = ()>> {
 
     Ok(async move { _ = signals.recv().await })
 }
+
+/// The header with the token of a write to a cart. A client repeats it in its next read.
+const READ_AFTER: &str = "read-after";

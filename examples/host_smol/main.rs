@@ -47,10 +47,9 @@ struct Service {
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
 impl Service {
-    async fn start(root: &Path, node: NodeId, udp: &Udp, is_first: bool) -> Outcome<Self> {
+    async fn start(root: &Path, node: NodeId, udp: &Udp) -> Outcome<Self> {
         let data = root.join(node.to_string());
-        let mut config = HostConfig::new(node, &data, udp.peers.clone());
-        config.bootstrap = is_first;
+        let config = HostConfig::new(node, &data, udp.peers.clone());
 
         // book: start
         let host = Host::builder(config)
@@ -103,7 +102,7 @@ async fn write_and_restart(root: &Path) -> Outcome {
     let network = Udp::connect([1, 2, 3].map(NodeId))?;
     let mut services = Vec::new();
     for (node, udp) in &network {
-        services.push(Service::start(root, *node, udp, true).await?);
+        services.push(Service::start(root, *node, udp).await?);
     }
 
     services[0].cart.write(|cart| cart.add("tea".to_owned())).await?;
@@ -120,11 +119,11 @@ async fn write_and_restart(root: &Path) -> Outcome {
 
     // No peer runs, so the cart can only come from the storage.
     let [(n1, udp1), (n2, udp2), _] = &network;
-    let first = Service::start(root, *n1, udp1, false).await?;
+    let first = Service::start(root, *n1, udp1).await?;
     assert!(first.cart.read(|cart| cart.contains(&"tea".to_owned())).await?);
     println!("all have stopped; {n1} is back alone, and has tea in its cart");
 
-    let second = Service::start(root, *n2, udp2, false).await?;
+    let second = Service::start(root, *n2, udp2).await?;
     assert_eq!(second.total.write(1).await?, 31);
     println!("{n2} is back too, and adds 1: the total is 31");
 

@@ -17,10 +17,6 @@ pub(super) fn peers(text: &str) -> Result<List<(NodeId, String)>, String> {
     list(&joined.join("="), peer)
 }
 
-pub(super) fn nodes(text: &str) -> Result<List<NodeId>, String> {
-    list(text, node)
-}
-
 pub(super) fn endpoints(text: &str) -> Result<List<String>, String> {
     let endpoints = list(text, endpoint)?;
     if endpoints.0.is_empty() { Err(EXPECTED_ADDRESS.into()) } else { Ok(endpoints) }
@@ -89,7 +85,6 @@ mod tests {
         ] {
             assert_eq!(peers(typed), clean, "{typed}");
         }
-        assert_eq!(nodes("n1, 2,"), Ok(List(vec![NodeId(1), NodeId(2)])));
         assert_eq!(endpoints("a:1, b:2,"), Ok(List(vec!["a:1".into(), "b:2".into()])));
     }
 

@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, Parser, Subcommand};
-use quorate::{Config, ConfigError, Index, NodeId, found_alone, recover_alone, skip_entry};
+use quorate::{Config, ConfigError, Index, NodeId, recover_alone, skip_entry};
 
 use super::arguments::{self, List, items};
-use super::client::{Client, ClientError, Link};
+use super::client::{Client, ClientError};
 use super::state::{self, Operation};
+use super::status::Link;
 use super::{demo, load, node};
 use crate::{print_bytes, print_line};
 
@@ -33,6 +34,8 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run one node until it is killed
+    ///
+    /// Nodes on one machine found their cluster once all peers run. Others wait for `quorate init`.
     Node(NodeArgs),
     /// Set a key
     Put {
@@ -77,13 +80,13 @@ enum Command {
         #[command(flatten)]
         cluster: ClusterArgs,
     },
-    /// Add a node to the cluster. It must have been started with --joins
+    /// Add a node to the cluster. It must be running, with an empty folder
     Add {
         #[arg(value_parser = arguments::node)]
         node: NodeId,
-        /// Its address for other nodes; by default, that in --peers
+        /// Its address for other nodes
         #[arg(value_parser = arguments::endpoint)]
-        address: Option<String>,
+        address: String,
         #[command(flatten)]
         cluster: ClusterArgs,
     },
@@ -97,12 +100,6 @@ enum Command {
         #[command(flatten)]
         cluster: ClusterArgs,
     },
-    /// Make an empty folder a new cluster of one
-    ///
-    /// Run this once, for one node. Then start all nodes with --joins, and add the others. No node
-    /// then founds a second cluster after it has lost its data.
-    #[command(alias = "bootstrap")]
-    Found(FolderArgs),
     /// Note that a stopped node skips a command that makes all nodes panic
     ///
     /// Run this for every node, and start them again. The command is skipped once a majority has
@@ -139,18 +136,15 @@ struct FolderArgs {
     /// The folder for the log. It is created if it does not exist
     #[arg(long)]
     data: PathBuf,
+    /// Accept addresses beyond loopback. Whoever reaches them can read and change all data
+    #[arg(long)]
+    trusts_network: bool,
 }
 
 #[derive(Args, Debug)]
 struct NodeArgs {
     #[command(flatten)]
     folder: FolderArgs,
-    /// The first members of the cluster; by default, all peers
-    #[arg(long, num_args = 1.., value_parser = arguments::nodes)]
-    founders: Vec<List<NodeId>>,
-    /// Have no founders: without data, wait until the cluster adds or refills this node
-    #[arg(long, conflicts_with = "founders")]
-    joins: bool,
     /// The address for clients. With port 0, the node chooses a port and prints it
     #[arg(long, value_parser = arguments::listen_address)]
     client: String,
@@ -203,10 +197,6 @@ async fn run(cli: Cli) -> Outcome {
             cluster.client()?.remove(node, force).await?;
             Ok(true)
         }
-        Command::Found(args) => {
-            found_alone(&args.config()?)?;
-            Ok(true)
-        }
         Command::Skip { index, folder } => {
             skip_entry(&folder.config()?, Index(index))?;
             Ok(true)
@@ -249,46 +239,42 @@ async fn run_demo(options: demo::Options) -> Outcome {
 }
 
 async fn run_node(args: NodeArgs) -> Outcome {
-    let founders = match &args.founders[..] {
-        _ if args.joins => BTreeSet::new(),
-        [] => items(&args.folder.peers).iter().map(|peer| peer.0).collect(),
-        founders => items(founders).into_iter().collect(),
-    };
-    let options = args.folder.options(founders)?;
+    let mut config = args.folder.config()?;
+    config.client_address = Some(args.client);
     if args.until_input_ends {
         quorate_harness::end_with_parent();
     }
-    node::run(options, args.client).await?;
+    node::run(config).await?;
     Ok(true)
 }
 
 async fn run_status(cluster: &ClusterArgs) -> Outcome {
     let mut have_all_answered = true;
-    for node in &*Link::all(items(&cluster.endpoints)) {
-        if let Some(status) = node.status().await {
-            print_line(serde_json::to_string(&status)?);
-        } else {
-            eprintln!("{} does not answer", node.address);
-            have_all_answered = false;
+    for node in Link::all(items(&cluster.endpoints))? {
+        match node.status().await {
+            Ok(status) => print_line(serde_json::to_string(&status)?),
+            Err(error) => {
+                eprintln!("{} does not answer: {error}", node.address);
+                have_all_answered = false;
+            }
         }
     }
     Ok(have_all_answered)
 }
 
 impl FolderArgs {
-    /// Returns the configuration for a command on the folder of a stopped node.
     fn config(self) -> Result<Config, &'static str> {
-        Ok(self.options(BTreeSet::new())?.config())
-    }
-
-    fn options(self, founders: BTreeSet<NodeId>) -> Result<node::Options, &'static str> {
-        let Self { id, peers, data } = self;
+        let Self { id, peers, data, trusts_network } = self;
         let peers = items(&peers);
         let numbers: BTreeSet<_> = peers.iter().map(|peer| peer.0).collect();
         if numbers.len() < peers.len() {
             return Err("--peers names a node twice");
         }
-        Ok(node::Options { id, peers, founders, data })
+
+        let mut config = Config::new(id, data, peers);
+        config.trusts_network = trusts_network;
+        node::tune(&mut config);
+        Ok(config)
     }
 }
 

@@ -1,17 +1,13 @@
-//! The clients of the cluster: `quorate::Client` for keys and members, and a call of `kv` for the
-//! status of one node.
+//! The client of the cluster, for keys and members.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate::quorate_core::Certainty as _;
 use quorate::{ClientConfig, ConfigError, NodeId};
-use quorate_transport::{Tokio, rpc};
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
-use super::server::{STATUS_REQUEST, Status, rpc_config};
 use super::state::{Command, Get, Operation, Outcome, Pairs};
 
 /// A client of the cluster. Its clones share their connections, and their changes share entries.
@@ -19,12 +15,6 @@ use super::state::{Command, Get, Operation, Outcome, Pairs};
 pub(super) struct Client {
     cluster: quorate::Client<Pairs>,
     patience: Duration,
-}
-
-/// The connection to one node, for its status.
-pub(super) struct Link {
-    pub(super) address: String,
-    rpc: rpc::Client,
 }
 
 /// The reason why a request has no answer.
@@ -59,16 +49,8 @@ impl Client {
         Ok(self.cluster.read(Get(key)).await?)
     }
 
-    /// Adds `node`. Without an `address`, that in `--peers` of the nodes counts.
-    pub(super) async fn add(
-        &self,
-        node: NodeId,
-        address: Option<String>,
-    ) -> Result<(), ClientError> {
-        let address = match address {
-            Some(address) => address,
-            None => self.known_address(node).await?,
-        };
+    /// Adds `node`, which has this `address` for other nodes.
+    pub(super) async fn add(&self, node: NodeId, address: String) -> Result<(), ClientError> {
         self.change_members(async || self.cluster.add(node, &address).await).await
     }
 
@@ -86,14 +68,6 @@ impl Client {
             }
         };
         self.change_members(remove).await
-    }
-
-    async fn known_address(&self, node: NodeId) -> Result<String, ClientError> {
-        // This waits until a node runs.
-        self.get(Bytes::new()).await?;
-        let address = self.cluster.status().await?.addresses.remove(&node);
-        let missing = || format!("no address: use `kv add {} HOST:PORT`", node.0);
-        address.ok_or_else(|| ClientError::Refused(missing()))
     }
 
     /// Repeats `change` while its result is unknown. Such a change has no timeout of its own.
@@ -122,23 +96,6 @@ impl Client {
     }
 }
 
-impl Link {
-    /// Returns a link to each of the addresses.
-    pub(super) fn all(addresses: impl IntoIterator<Item = impl ToString>) -> Arc<[Self]> {
-        let link = |address: String| {
-            let rpc = rpc::Client::with_config(Tokio, &address, rpc_config());
-            Self { address, rpc }
-        };
-        addresses.into_iter().map(|address| link(address.to_string())).collect()
-    }
-
-    /// Returns the status of the node, or `None` if it does not answer.
-    pub(super) async fn status(&self) -> Option<Status> {
-        let response = self.rpc.call(STATUS_REQUEST, STATUS_WITHIN).await.ok()?;
-        serde_json::from_slice(&response.body).ok()
-    }
-}
-
 impl From<quorate::ClientError> for ClientError {
     fn from(error: quorate::ClientError) -> Self {
         match error {
@@ -158,4 +115,3 @@ const PATIENCE_MIN: Duration = Duration::from_secs(1);
 const PATIENCE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(1);
-const STATUS_WITHIN: Duration = Duration::from_secs(2);

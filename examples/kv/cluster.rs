@@ -5,15 +5,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::process::Command;
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_harness::{Nodes, Ports};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-use super::client::Link;
-use super::server::Status;
+use super::status::{Link, Status};
 
 /// The processes of a cluster. They are killed when this value is dropped, and end when this
 /// process ends.
@@ -21,10 +19,10 @@ pub(super) struct Cluster {
     /// First, so that the nodes end before their data is deleted.
     children: Nodes,
     pub(super) folder: TempDir,
-    peers: BTreeMap<u64, SocketAddr>,
+    pub(super) peers: BTreeMap<u64, SocketAddr>,
     clients: BTreeMap<u64, SocketAddr>,
     /// The connections to all nodes.
-    pub(super) nodes: Arc<[Link]>,
+    pub(super) nodes: Vec<Link>,
     /// The number of nodes that found the cluster.
     count: u64,
     _ports: Ports,
@@ -39,7 +37,7 @@ impl Cluster {
         let mut addresses = ports.addresses().iter().copied();
         let peers = ids.clone().zip(&mut addresses).collect();
         let clients: BTreeMap<_, _> = ids.zip(addresses).collect();
-        let nodes = Link::all(clients.values());
+        let nodes = Link::all(clients.values()).map_err(io::Error::other)?;
         let children = Nodes::new(folder.path());
         let mut cluster = Self { folder, peers, clients, nodes, count, children, _ports: ports };
         (1..=count).try_for_each(|id| cluster.start_node(id))?;
@@ -48,15 +46,14 @@ impl Cluster {
 
     /// Starts or restarts a node.
     pub(super) fn start_node(&mut self, id: u64) -> io::Result<()> {
-        let peers: Vec<String> = self.peers.iter().map(|(id, at)| format!("{id}={at}")).collect();
-        let founders: Vec<String> = (1..=self.count).map(|id| id.to_string()).collect();
-        let founders = format!("--founders={}", founders.join(","));
+        let known = self.peers.range(..=id.max(self.count));
+        let peers: Vec<String> = known.map(|(id, at)| format!("{id}={at}")).collect();
         let mut command = Command::new(std::env::current_exe()?);
         command
             .args(["node", "--id", &id.to_string(), "--peers", &peers.join(",")])
             .args(["--client", &self.clients[&id].to_string(), "--data"])
             .arg(self.folder.path().join(format!("node-{id}")))
-            .args([if id <= self.count { &founders } else { "--joins" }, "--until-input-ends"]);
+            .arg("--until-input-ends");
         self.children.start(id, &mut command).map_err(io::Error::other)
     }
 

@@ -141,7 +141,8 @@ async fn disturb(cluster: &mut Cluster, load: &Load) -> io::Result<Events> {
     let restarted = load.began.elapsed();
     cluster.start_node(leader)?;
     cluster.start_node(NEW_NODE)?;
-    load.client.add(NodeId(NEW_NODE), None).await.map_err(io::Error::other)?;
+    let address = cluster.peers[&NEW_NODE].to_string();
+    load.client.add(NodeId(NEW_NODE), address).await.map_err(io::Error::other)?;
     Ok(Events { leader, killed, restarted })
 }
 

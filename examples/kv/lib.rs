@@ -4,8 +4,8 @@
 //! |---|---|
 //! | `state` | the replicated state |
 //! | `migrate` | the entries and snapshots of the first version |
-//! | `node`, `server` | one node, and its connections to clients |
-//! | `client` | the client |
+//! | `node` | one node |
+//! | `client`, `status` | the client, and the status of a node |
 //! | `load` | many clients that record a history |
 //! | `demo`, `cluster`, `report` | the demo, its processes, and its report |
 //! | `cli`, `arguments` | the command line |
@@ -24,8 +24,8 @@ mod migrate;
 mod node;
 mod print;
 mod report;
-mod server;
 mod state;
+mod status;
 
 pub use cli::main;
 pub use print::{print_bytes, print_line};

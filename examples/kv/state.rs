@@ -67,6 +67,19 @@ impl Query<Pairs> for Get {
     }
 }
 
+/// Reads the number of changes that a node has applied, and the number of keys.
+#[derive(Deserialize, Serialize)]
+pub(super) struct Counts;
+
+impl Query<Pairs> for Counts {
+    const NAME: &str = "counts";
+    type Answer = (u64, usize);
+
+    fn run(self, pairs: &Pairs) -> (u64, usize) {
+        (pairs.delivered, pairs.values.len())
+    }
+}
+
 impl StateMachine for Pairs {
     type Command = Command;
     type Answer = Outcome;

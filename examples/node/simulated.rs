@@ -1,17 +1,13 @@
-//! Counts votes on three simulated machines, while the network loses messages and nodes crash.
+//! Counts votes on three simulated machines, while connections break and nodes crash.
 //!
 //! `cargo example node_simulated -- 7` repeats the run with the seed 7.
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::future::poll_fn;
-use std::pin::{Pin, pin};
 
 use quorate::quorate_core::SplitMix64;
-use quorate::{Config, Node, NodeId, StateMachine, StopError};
-use quorate_raft_store::RaftStore;
+use quorate::{Config, Host, Node, NodeId, StartError, StateMachine};
 use quorate_sim::{Disk, Knobs, Network, Ratio, VirtualTime};
-use quorate_wal::RecordStore;
 use serde::{Deserialize, Serialize};
 
 /// The state that every node holds: how many votes each name has.
@@ -29,29 +25,38 @@ impl StateMachine for Poll {
     }
 }
 
-/// A machine: its disk, and the node that runs on it.
+/// A machine, with one disk for the host and one for its part.
+#[derive(Clone)]
 struct Machine {
     id: NodeId,
-    disk: Disk,
-    node: Node<Poll>,
-    running: Pin<Box<dyn Future<Output = Result<(), StopError>>>>,
+    host_disk: Disk,
+    poll_disk: Disk,
 }
 
-/// Starts a node with what its disk has.
-fn start(
-    id: NodeId,
-    disk: Disk,
-    seed: u64,
-    time: &VirtualTime,
-    network: &Network,
-) -> Result<Machine, Box<dyn Error>> {
-    let config = Config::new(id, "", (1..=3).map(|id| (NodeId(id), id)));
-    let mut log = quorate_wal::Config::default();
-    log.seed = Some(seed);
-    let (records, _) = RecordStore::open_inline(disk.clone(), log)?;
-    let storage = RaftStore::inline(records);
-    let (node, running) = Node::over(config, seed, storage, network.join(id), time.timer())?;
-    Ok(Machine { id, disk, node, running: Box::pin(running) })
+impl Machine {
+    fn new(id: u64) -> Self {
+        Self { id: NodeId(id), host_disk: Disk::new(), poll_disk: Disk::new() }
+    }
+
+    /// Starts a node with what the disks have.
+    async fn start(&self, network: &Network) -> Result<(Host, Node<Poll>), StartError> {
+        let peers = (1..=3).map(|id| (NodeId(id), format!("10.0.0.{id}:7100")));
+        let Self { id, host_disk, poll_disk } = self.clone();
+        let disks =
+            move |part: &str| Ok(if part == "poll" { &poll_disk } else { &host_disk }.clone());
+
+        let builder = Host::builder(Config::new(id, "data", peers));
+        let host = builder.runtime(network.runtime(id)).disks(disks).start().await?;
+        let node = Node::on(&host, "poll").await?;
+        Ok((host, node))
+    }
+
+    /// Cuts the power. What was not synced may be lost.
+    fn crash(&self, network: &Network, random: &mut SplitMix64) {
+        self.host_disk.crash(random.next_u64());
+        self.poll_disk.crash(random.next_u64());
+        network.runtime(self.id).crash();
+    }
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -59,39 +64,34 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut random = SplitMix64::new(seed);
     let time = VirtualTime::new();
     let mut knobs = Knobs::calm();
-    (knobs.loss, knobs.repeat) = (Ratio::percent(5), Ratio::percent(5));
+    // Each loss resets a connection.
+    knobs.loss = Ratio::per_million(1000);
     let network = Network::new(&time, 3, seed, &knobs);
-    let begin = |id| start(NodeId(id), Disk::new(), random.next_u64(), &time, &network);
-    let mut machines = (1..=3).map(begin).collect::<Result<Vec<_>, _>>()?;
+
+    let machines = [1, 2, 3].map(Machine::new);
+    let mut running = Vec::new();
+    for machine in &machines {
+        running.push(time.run(machine.start(&network))?);
+    }
+    time.run(running[0].0.init())?;
 
     let (mut acknowledged, mut unknown) = (0, 0);
     for vote in 0..200 {
         if vote % 10 == 9 {
-            // The power of one machine fails. What was not synced is lost.
-            machines[0].disk.crash(random.next_u64());
-            let Machine { id, disk, .. } = machines.remove(0);
-            machines.push(start(id, disk, random.next_u64(), &time, &network)?);
+            let victim = vote / 10 % 3;
+            machines[victim].crash(&network, &mut random);
+            running[victim] = time.run(machines[victim].start(&network))?;
         }
-        let node = machines[vote % 3].node.clone();
-        match run(&time, &mut machines, node.write("tea".to_owned())) {
+        let (_, node) = &running[vote % 3];
+        match time.run(node.write("tea".to_owned())) {
             Ok(_) => acknowledged += 1,
             Err(_) => unknown += 1,
         }
     }
-    let node = machines[0].node.clone();
-    let votes = run(&time, &mut machines, node.read(|poll| poll.0["tea"]))?;
+
+    let (_, node) = &running[0];
+    let votes = time.run(node.read(|poll| poll.0["tea"]))?;
     println!("{acknowledged} votes were acknowledged, {unknown} were not; {votes} are counted");
     assert!((acknowledged..=acknowledged + unknown).contains(&votes));
     Ok(())
-}
-
-/// Runs all machines until `act` is done.
-fn run<T>(time: &VirtualTime, machines: &mut [Machine], act: impl Future<Output = T>) -> T {
-    let mut act = pin!(act);
-    time.run(poll_fn(|cx| {
-        for machine in machines.iter_mut() {
-            assert!(machine.running.as_mut().poll(cx).is_pending(), "{} has failed", machine.id);
-        }
-        act.as_mut().poll(cx)
-    }))
 }

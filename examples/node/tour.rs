@@ -78,9 +78,8 @@ async fn main() -> Outcome {
     // Remove the failed node first, so that it no longer counts for majorities.
     second.remove(NodeId(1)).await?;
 
-    // A node without founders waits until it is added.
-    let mut config = Config::new(NodeId(4), data(4), all[1..].to_vec());
-    config.founders.clear();
+    // An empty node among the members of a cluster waits until it is added.
+    let config = Config::new(NodeId(4), data(4), all[1..].to_vec());
     let address = config.peers[&NodeId(4)].clone();
     let fourth = Node::<Total>::start(config).await?;
 

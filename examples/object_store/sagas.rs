@@ -43,10 +43,9 @@ async fn lead(
     // A standby repeats this function after an error, as in `election.rs`.
     let lock = bucket.election("trips").campaign().await?;
 
-    // The host creates no directory: the path only names it in messages.
-    let mut config = HostConfig::new(NodeId(1), "trips", [(NodeId(1), "127.0.0.1:0")]);
-    // A service sets this for its first start only, so that calls fail under a wrong prefix.
-    config.bootstrap = true;
+    // The host creates no directory: the path only names it in messages. A service would set
+    // `Founding::ByInit`, so that it waits under a wrong prefix instead of starting empty.
+    let config = HostConfig::new(NodeId(1), "trips", [(NodeId(1), "127.0.0.1:0")]);
     let storages = bucket.storages("trips", lock.token());
     let host = Host::builder(config).storage(storages).start().await?;
     let sagas = Workflows::on(&host, "sagas", Functions::new().with("trip", trip)).await?;

@@ -31,12 +31,14 @@ impl Processes {
     /// Starts `node`, and returns its address for peers.
     pub(crate) fn start(&mut self, node: u8) -> io::Result<SocketAddr> {
         let place = usize::from(node) - 1;
+        // The first three nodes found the cluster, so they know only each other.
+        let peers = &self.peer_ports.addresses()[..=place.max(2)];
         let mut command = Command::new(env::current_exe()?);
         command
             .arg(node.to_string())
             .arg(self.directory.path().join(node.to_string()))
             .arg(self.client_ports.addresses()[place].to_string())
-            .args(self.peer_ports.addresses().iter().map(SocketAddr::to_string))
+            .args(peers.iter().map(SocketAddr::to_string))
             .stdin(Stdio::piped());
         self.children.insert(node, Process::spawn(&mut command)?);
         Ok(self.peer_ports.addresses()[place])
@@ -53,7 +55,6 @@ pub(crate) fn become_child(arguments: &[String]) -> Outcome<Config> {
         return Err("the demo takes no arguments".into());
     };
     let mut config = Config::new(NodeId(node.parse()?), data, (1..).map(NodeId).zip(peers));
-    config.founders.retain(|founder| founder.0 <= 3);
     config.client_address = Some(client_address.clone());
     end_with_parent();
     Ok(config)

@@ -74,6 +74,7 @@ async fn a_node_and_a_hosted_core_refuse_each_others_directory() {
     let hosted = |name| Replicated::start(Config::new(NodeId(1), root.path().join(name), peers));
     node("node").await.unwrap().stop().await;
     hosted("hosted").await.unwrap().stop().await;
-    assert!(matches!(node("hosted").await, Err(quorate::StartError::OtherNode { .. })));
-    assert!(matches!(hosted("node").await, Err(StartError::OtherOwner { .. })));
+    let error = node("hosted").await.unwrap_err().to_string();
+    assert!(error.contains("has the data of a `replicated`"), "{error}");
+    assert!(matches!(hosted("node").await, Err(StartError::Part { .. })));
 }

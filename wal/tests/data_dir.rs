@@ -449,6 +449,7 @@ fn a_lack_of_file_handles_is_not_called_a_full_disk() {
     node.write(1500).unwrap();
     disk.fail(Op::Create, 1, ErrorKind::Other);
     assert!(node.write(1500).is_err());
+    assert!(node.run.missing_resource().unwrap().contains("file handles"));
     node.run.inspect();
     assert!(node.run.is_stalled() && node.run.warnings()[0].contains("file handles"));
 

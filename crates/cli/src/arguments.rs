@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use quorate::{ClientConfig, Config, ConfigError, HostConfig, NodeId};
+use quorate::internal::NodeConfig;
+use quorate::{ClientConfig, Config, ConfigError, NodeId};
 
-/// Operates a cluster of quorate nodes, or of hosts with their parts
+/// Operates a cluster of quorate hosts
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, after_help = EXIT_CODES)]
 pub(crate) struct Arguments {
@@ -20,6 +21,12 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Found a new cluster, once in its life
+    ///
+    /// Start all first hosts on empty directories, and then run this at any of them. A repeat
+    /// changes nothing. Never run it at each start: hosts without their volumes would found an
+    /// empty cluster.
+    Init(Cluster),
     /// Show who leads, who lags, and why a node waits
     Status(Cluster),
     /// Show whether each node is live and ready
@@ -36,7 +43,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Add a voter, and wait until it votes. Also changes an address, or promotes a read replica
+    /// Add a running host, and wait until it has the data. Also changes an address, or promotes a
+    /// read replica
     Add {
         /// Its number, such as 4 or n4
         #[arg(value_parser = node_id)]
@@ -80,7 +88,7 @@ pub(crate) enum Command {
     Backup {
         /// The file, - for the standard output, or `s3://BUCKET/DIRECTORY` for a new object there
         file: PathBuf,
-        /// For hosts: leave out the parts and the members that fail, and list them
+        /// Leave out the parts and the members that fail, and list them
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -91,13 +99,13 @@ pub(crate) enum Command {
         /// The file, - for the standard input, or `s3://BUCKET/DIRECTORY` for its newest backup
         file: PathBuf,
     },
-    /// Restore a backup into an empty directory, as a cluster of one
+    /// Restore a backup into the empty directory of a stopped host
     ///
-    /// With a backup of hosts, run this for each host, and then start them.
+    /// Run this for each host, and then start them.
     Restore {
         /// The file, - for the standard input, or `s3://BUCKET/DIRECTORY` for its newest backup
         file: PathBuf,
-        /// Restore although other nodes answer. Without hosts, this stops their working cluster
+        /// Restore although other hosts answer
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -108,8 +116,8 @@ pub(crate) enum Command {
     /// Stop all nodes first. Writes that only the lost disks had are gone, and the former members
     /// cannot return with their data.
     ///
-    /// For hosts, run this at each one with the same --from. With only --part, a single host
-    /// accepts that it has lost the only copy of these parts.
+    /// Run this at the survivor. Hosts with sagas or a participant also need it, with the survivor
+    /// in --from. With only --part, a single host accepts that these parts have lost data.
     ///
     /// For a sharded cluster, this first prints which keys may lose writes. If several of its nodes
     /// have data, keep them running, and pass --online with the settings of a client.
@@ -118,9 +126,9 @@ pub(crate) enum Command {
         #[arg(long, conflicts_with_all = ["from", "force"])]
         online: bool,
         /// For a sharded cluster: accept the losses that this command has printed with this code
-        #[arg(long, value_name = "CODE", conflicts_with = "from")]
+        #[arg(long, value_name = "CODE")]
         confirm: Option<String>,
-        /// For hosts: the surviving host whose data is kept
+        /// The surviving host whose data is kept; by default, this one
         #[arg(long, value_name = "NODE", value_parser = node_id)]
         from: Option<NodeId>,
         /// Recover although other nodes answer, and stop their cluster even if it works
@@ -129,11 +137,6 @@ pub(crate) enum Command {
         #[command(flatten)]
         node: StoppedNode,
     },
-    /// Bootstrap a new cluster of one in an empty directory
-    ///
-    /// Run this once, for one node. Give all nodes `founders = []`, start them, and add the others.
-    #[command(alias = "bootstrap")]
-    Found(StoppedNode),
     /// Skip an entry for which `apply` panics
     ///
     /// Run this for each stopped node, with its own settings, and start them. The entry is skipped
@@ -170,13 +173,13 @@ pub(crate) struct Cluster {
     /// The settings of a client; by default, client.toml if it exists
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The addresses of hosts, or of nodes for clients, with commas. They replace those in the file
+    /// The addresses of hosts, with commas. They replace those in the file
     #[arg(long, short, value_delimiter = ',', env = "QUORATE_CLIENT_ADDRESSES")]
     addresses: Vec<String>,
     /// How long a request is tried, such as 30s; by default, 10s
     #[arg(long, value_parser = timeout)]
     timeout: Option<Duration>,
-    /// For hosts: only these parts, separated by commas
+    /// Only these parts, separated by commas
     #[arg(long = "part", short, value_name = "NAME", value_delimiter = ',')]
     pub(crate) parts: Vec<String>,
 }
@@ -187,7 +190,7 @@ pub(crate) struct StoppedNode {
     /// The settings of the node, which must be stopped
     #[arg(long, short, value_name = "FILE")]
     config: PathBuf,
-    /// For hosts: only these parts, separated by commas
+    /// Only these parts, separated by commas
     #[arg(long = "part", short, value_name = "NAME", value_delimiter = ',')]
     pub(crate) parts: Vec<String>,
 }
@@ -217,10 +220,8 @@ pub(crate) struct Order {
 pub(crate) enum SettingsError {
     #[error("cannot read the settings of a client")]
     Client(#[source] ConfigError),
-    #[error("cannot read the settings of a node")]
-    Node(#[source] ConfigError),
     #[error("cannot read the settings of a host")]
-    Host(#[source] quorate::host::ConfigError),
+    Host(#[source] ConfigError),
 }
 
 impl Cluster {
@@ -257,24 +258,18 @@ impl Cluster {
 }
 
 impl StoppedNode {
-    pub(crate) fn config(&self) -> Result<Config, Box<dyn Error>> {
-        let is_host = self.host_config().is_ok_and(|host| host.data.join("host.owner").exists());
-        if is_host || !self.parts.is_empty() {
-            return Err(NOT_FOR_HOSTS.into());
-        }
-        Ok(Config::from_file(&self.config).map_err(SettingsError::Node)?)
+    pub(crate) fn config(&self) -> Result<Config, SettingsError> {
+        Config::from_file(&self.config).map_err(SettingsError::Host)
     }
 
-    /// Like `config`, but `--part` selects the directory of a part.
-    pub(crate) fn single_config(&self) -> Result<Config, Box<dyn Error>> {
-        let Some(name) = single_part(&self.parts)? else { return self.config() };
-        let host = self.host_config()?;
-        let elsewhere = host.parts.get(&name).and_then(|part| part.data.clone());
-        let data = elsewhere.unwrap_or_else(|| host.data.join(&name));
-        if !data.is_dir() {
-            return Err(format!("the host has no part `{name}`").into());
+    /// Returns the settings of the part with Raft that `--part` names, by default `main`.
+    pub(crate) fn part_config(&self) -> Result<NodeConfig, Box<dyn Error>> {
+        let name = single_part(&self.parts)?.unwrap_or_else(|| "main".to_owned());
+        let part = NodeConfig::of_stopped_part(&self.config()?, &name)?;
+        if !part.data.is_dir() {
+            return Err(format!("the host has no part `{name}`: check `data` and --part").into());
         }
-        Ok(Config::new(host.node, data, host.peers))
+        Ok(part)
     }
 
     /// Takes the file for the settings of a client.
@@ -285,10 +280,6 @@ impl StoppedNode {
             timeout: None,
             parts: self.parts,
         }
-    }
-
-    pub(crate) fn host_config(&self) -> Result<HostConfig, SettingsError> {
-        HostConfig::from_file(&self.config).map_err(SettingsError::Host)
     }
 }
 
@@ -347,10 +338,6 @@ const CLIENT_FILE: &str = "client.toml";
 
 /// A DNS name has at most 253 bytes, and the name of a node adds up to 22.
 const DOMAIN_BYTES_MAX: usize = 231;
-
-const NOT_FOR_HOSTS: &str = "this is a host: `recover` needs --from or --part, `skip` needs \
-                             --part, `restore` needs a backup of hosts, and the setting \
-                             `bootstrap` replaces `found`";
 
 const NO_CLUSTER: &str = "name the nodes: pass --addresses HOST:PORT,.. or --config FILE";
 

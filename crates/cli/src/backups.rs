@@ -2,22 +2,18 @@
 
 mod padding;
 
-use std::error::Error;
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Read, Seek as _, Write};
+use std::io::{self, IsTerminal as _, Read};
 use std::path::Path;
 
 use bytesize::ByteSize;
-use quorate::{Backup, BackupError, BackupInfo, Client, ClientConfig, verify_backup};
-use quorate_object_store::internal::TransferError;
+use quorate::{BackupError, BackupInfo, verify_backup};
 use serde_json::json;
 
 use crate::arguments::StoppedNode;
-use crate::bucket::{self, Spooled};
+use crate::bucket;
 use crate::hosts;
-use crate::offline::{NEXT_STEPS, check_peers_stopped};
-use crate::report::{Outcome, Report, bar, spinner};
-use crate::status::of_one_cluster;
+use crate::report::{Outcome, Report, bar};
 
 /// Returns whether `file` stands for the standard input or output.
 pub(crate) fn is_pipe(file: &Path) -> bool {
@@ -32,37 +28,6 @@ pub(crate) fn check_destination(file: &Path) -> Outcome<()> {
         return Err("the standard output is a terminal: name a file, or use a pipe".into());
     }
     Ok(())
-}
-
-pub(crate) async fn take(config: ClientConfig, file: &Path) -> Outcome {
-    if is_pipe(file) {
-        let explain =
-            |error| format!("cannot write the backup to the standard output: {error}").into();
-        let info = copy(begin(config).await?, io::stdout(), explain).await?;
-        return Ok(report("wrote", info));
-    }
-
-    // Dropping the future deletes the unfinished file.
-    tokio::select! {
-        saved = with_restarts(async || save(&config, file).await) => Ok(report("saved", saved?)),
-        Ok(()) = interrupted() => Err("the backup was interrupted".into()),
-    }
-}
-
-/// Takes a backup into a temporary file, and verifies it.
-pub(crate) async fn spool(config: &ClientConfig) -> Outcome<Spooled> {
-    let mut file = with_restarts(async || save_temporarily(config).await).await?;
-    file.rewind()?;
-    let info = verify_backup(&file)?;
-
-    let cluster = info.identity.to_string();
-    Ok(Spooled {
-        file,
-        time: info.time,
-        cluster,
-        has_omissions: false,
-        report: report("saved", info),
-    })
 }
 
 pub(crate) async fn verify(file: &Path) -> Outcome {
@@ -109,13 +74,14 @@ pub(crate) async fn restore_from(
         Source::OfHosts(source) => return hosts::restore(node, source, seekable, is_forced).await,
     };
 
+    if node.parts.iter().any(|name| name != "main") {
+        return Err("this is the backup of one handle, for the part `main`: omit --part".into());
+    }
     let config = &node.config()?;
-    let info = if is_forced {
-        quorate::force_restore(config, source)?
-    } else {
-        check_peers_stopped(config).await?;
-        quorate::restore(config, source)?
-    };
+    if !is_forced {
+        hosts::check_others_stopped(config).await?;
+    }
+    let info = quorate::restore(config, source)?;
 
     let mut report = report("restored", info);
     let directory = config.data.display();
@@ -152,66 +118,6 @@ fn check_replaceable(file: &Path) -> Outcome<()> {
         );
     }
     Ok(())
-}
-
-/// Saves a backup, and begins a new one if its node fails meanwhile, as in a rolling restart.
-async fn with_restarts<T>(save: impl AsyncFn() -> Outcome<T>) -> Outcome<T> {
-    let mut attempts = 1;
-    loop {
-        match save().await {
-            Err(error) if is_interruption(&*error) && attempts < ATTEMPTS_MAX => attempts += 1,
-            saved => return saved,
-        }
-    }
-}
-
-async fn save(config: &ClientConfig, file: &Path) -> Outcome<BackupInfo> {
-    let backup = begin(config.clone()).await?;
-    let bar = bar("saving", known_size(&backup));
-    Ok(backup.save_with_progress(file, |bytes| bar.set_position(bytes)).await?)
-}
-
-async fn save_temporarily(config: &ClientConfig) -> Outcome<File> {
-    let file = bucket::temporary_file()?;
-    let backup = begin(config.clone()).await?;
-    copy(backup, file.try_clone()?, |error| TransferError::Local(error).into()).await?;
-    Ok(file)
-}
-
-/// The size of the backup of a sharded cluster is known only at its end.
-fn known_size(backup: &Backup) -> Option<u64> {
-    Some(backup.info().bytes).filter(|bytes| *bytes > 0)
-}
-
-fn is_interruption(error: &(dyn Error + 'static)) -> bool {
-    matches!(error.downcast_ref(), Some(BackupError::Interrupted(_)))
-}
-
-async fn begin(config: ClientConfig) -> Outcome<Backup> {
-    let _spinner = spinner("a node encodes its state".to_owned());
-    of_one_cluster(&config).await?;
-    Ok(Client::<()>::new(config)?.backup().await?)
-}
-
-async fn copy(
-    mut backup: Backup,
-    mut out: impl Write + Send + 'static,
-    explain: fn(io::Error) -> Box<dyn Error>,
-) -> Outcome<BackupInfo> {
-    let bar = bar("writing", known_size(&backup));
-    while let Some(piece) = backup.next_piece().await? {
-        bar.inc(piece.len() as u64);
-        // A pipe may stall for minutes, while the connection must answer pings.
-        let write = move || out.write_all(&piece).and_then(|()| out.flush()).map(|()| out);
-        out = match tokio::task::spawn_blocking(write).await? {
-            Ok(out) => out,
-            Err(error) => {
-                backup.cancel().await;
-                return Err(explain(error));
-            }
-        };
-    }
-    Ok(backup.info())
 }
 
 #[cfg(unix)]
@@ -272,4 +178,4 @@ pub(crate) fn date_of(time: std::time::SystemTime) -> String {
 /// So many bytes show whether a file is a backup.
 const HEAD_BYTES: u64 = 1024;
 
-const ATTEMPTS_MAX: u32 = 3;
+const NEXT_STEPS: &str = "Start it, start the others with empty directories, and `add` them";

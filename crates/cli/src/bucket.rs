@@ -11,7 +11,7 @@ use quorate_object_store::internal::{Backups, StoredBackup, TransferError};
 
 use crate::arguments::{Cluster, StoppedNode};
 use crate::backups::{self, date_of, interrupted};
-use crate::hosts::Target;
+use crate::hosts::Hosts;
 use crate::report::{Outcome, Report, bar, explain};
 use crate::secrets::query_of;
 
@@ -57,10 +57,7 @@ pub(crate) async fn backup(url: &str, cluster: &Cluster, is_forced: bool) -> Out
     }
 
     let Spooled { mut file, report, time, cluster, has_omissions } =
-        match Target::find(cluster).await? {
-            Target::Nodes(config) => backups::spool(&config).await?,
-            Target::Hosts(hosts) => hosts.spool(is_forced).await?,
-        };
+        Hosts::connect(cluster).await?.spool(is_forced).await?;
 
     let date = date_of(time).replace(['-', ':'], "");
     let extension = if has_omissions { "subset" } else { "backup" };

@@ -9,10 +9,6 @@ use tokio::time::sleep;
 use crate::report::{Outcome, Report};
 use crate::status::{Overview, of_one_cluster};
 
-pub(crate) async fn run(config: &ClientConfig, node: NodeId) -> Outcome {
-    Ok(report(node, &Vec::from_iter(objection(config, node).await?)))
-}
-
 pub(crate) fn report(node: NodeId, objections: &[String]) -> Report {
     let is_good = objections.is_empty();
     let text = if is_good {
@@ -37,10 +33,8 @@ pub(crate) async fn objection(config: &ClientConfig, node: NodeId) -> Outcome<Op
 
     // One address of hosts suffices, because they answer clients at their addresses for peers.
     let mut config = config.clone();
-    if config.part.is_some() {
-        let unasked = newest.addresses.iter().filter(|(node, _)| !before.has_answered(**node));
-        config.addresses.extend(unasked.map(|(_, address)| address.clone()));
-    }
+    let unasked = newest.addresses.iter().filter(|(node, _)| !before.has_answered(**node));
+    config.addresses.extend(unasked.map(|(_, address)| address.clone()));
 
     sleep(OBSERVATION).await;
     let after = of_one_cluster(&config).await?;

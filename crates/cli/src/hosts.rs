@@ -3,13 +3,12 @@
 mod backups;
 mod status;
 
-use std::slice;
 use std::time::Duration;
 
-use futures::future::select_ok;
-use quorate::host::MemberChange;
+use futures::future::join_all;
+use quorate::host::{Init, MemberChange};
 use quorate::internal::{AdminClient, Security, Selection};
-use quorate::{Client, ClientConfig, ClientError, Host, HostConfig, NodeId, TlsConfig};
+use quorate::{Client, ClientConfig, Config, NodeId, TlsConfig};
 use serde_json::json;
 
 use crate::arguments::{Cluster, StoppedNode};
@@ -17,40 +16,46 @@ use crate::report::{Outcome, Report, spinner};
 
 pub(crate) use self::backups::{restore, verify};
 
-/// The processes at the addresses of a command.
-pub(crate) enum Target {
-    Nodes(Box<ClientConfig>),
-    Hosts(Hosts),
-}
-
+/// A connection to one host of a cluster.
 pub(crate) struct Hosts {
     client: AdminClient,
     selection: Selection,
+    /// The settings for clients of single parts.
+    config: ClientConfig,
 }
 
-impl Target {
-    pub(crate) async fn find(cluster: &Cluster) -> Outcome<Self> {
-        let config = cluster.config()?;
+impl Hosts {
+    pub(crate) async fn connect(cluster: &Cluster) -> Outcome<Self> {
+        let mut config = cluster.config()?;
         let mut selection = Selection::of(&cluster.parts);
         if selection.parts.is_empty() {
             selection.parts.extend(config.part.clone());
         }
 
-        // Nodes are tried first, because they count the preamble for a host as a bad frame.
-        let has_url = config.addresses.iter().any(|address| address.contains("://"));
-        if !has_url && selection.parts.is_empty() && !finds_host(&config).await? {
-            return Ok(Self::Nodes(Box::new(config)));
+        // This refuses an empty list, and wrong addresses.
+        let of_part = Client::<()>::new(config.clone())?;
+
+        // The setting may be the identity of the hosts, or that of the part of a client.
+        let mut identity = config.identity.take().map(|identity| identity.0);
+        if identity.is_some() && of_part.status().await.is_ok_and(|it| it.identity.is_some()) {
+            identity = None;
         }
 
-        // Beside a part, the setting names the cluster of that part.
-        let identity = config.identity.filter(|_| config.part.is_none()).map(|identity| identity.0);
         let security = security_of(config.tls.as_ref())?;
         let client = AdminClient::connect(&config.addresses, &security, identity, config.timeout);
-        Ok(Self::Hosts(Hosts { client: client.await?, selection }))
+        Ok(Self { client: client.await?, selection, config })
     }
-}
 
-impl Hosts {
+    pub(crate) async fn init(self) -> Outcome {
+        let is_new = self.client.init().await? == Init::Founded;
+        let text = if is_new {
+            "the cluster is founded"
+        } else {
+            "the cluster exists already, and nothing has changed"
+        };
+        Ok(Report::good(text.to_owned(), json!({ "is_new": is_new })))
+    }
+
     pub(crate) async fn add(self, node: NodeId, address: String) -> Outcome {
         let _spinner =
             spinner(format!("the parts copy their data to {node}: see `quorate status`"));
@@ -69,84 +74,40 @@ impl Hosts {
     }
 }
 
-pub(crate) async fn recover(
-    node: &StoppedNode,
-    survivor: Option<NodeId>,
-    is_forced: bool,
-) -> Outcome {
-    let config = node.host_config()?;
-
-    // A survivor replaces the cluster of the others, even one that works.
-    if survivor == Some(config.node) && !is_forced {
-        check_others_stopped(&config).await?;
-    }
-
-    let id = config.node;
-    Host::builder(config).recover(survivor, &names(node))?;
-    let mut text = format!("{id} recovers at its next start");
-    if survivor.is_some() {
-        text += ". Run this for each host, start them, and `add` the empty ones";
-    }
-    Ok(Report::good(text, json!({ "node": id })))
-}
-
-/// Returns the settings for a command that needs one Raft group: a cluster of nodes, or one part.
+/// Returns the settings for a command that needs one Raft group.
 pub(crate) async fn one_raft_group(cluster: &Cluster) -> Outcome<ClientConfig> {
     let config = cluster.single_config()?;
     if config.part.is_some() {
         return Ok(config);
     }
-    match Target::find(cluster).await? {
-        Target::Nodes(config) => Ok(*config),
-        Target::Hosts(hosts) => hosts.raft_part(config).await,
-    }
+    Hosts::connect(cluster).await?.raft_part().await
 }
 
-async fn check_others_stopped(config: &HostConfig) -> Outcome<()> {
-    let security = security_of(config.tls.as_ref())?;
-    for (peer, address) in config.peers.iter().filter(|(peer, _)| **peer != config.node) {
-        let addresses = slice::from_ref(address);
-        if AdminClient::connect(addresses, &security, None, PROBE_WITHIN).await.is_ok() {
-            return Err(format!("{peer} still answers. {STOP_FIRST}").into());
-        }
-    }
-    Ok(())
-}
-
-/// Returns whether the first address that answers belongs to a host.
-async fn finds_host(config: &ClientConfig) -> Outcome<bool> {
-    // This refuses an empty list, and wrong addresses.
-    Client::<()>::new(config.clone())?;
-    let timeout = config.timeout.min(PROBE_WITHIN);
-
-    let probes = config.addresses.iter().map(|address| {
-        Box::pin(async move {
-            let mut single = config.clone();
-            single.addresses = vec![address.clone()];
-            single.timeout = timeout;
-            match Client::<()>::new(single)?.status().await {
-                Err(ClientError::Unreachable { .. })
-                    if AdminClient::is_host(address, timeout).await =>
-                {
-                    Ok(true)
-                }
-                Err(ClientError::Unreachable { .. }) => Outcome::Err("nothing answers".into()),
-                Ok(_) | Err(_) => Ok(false),
-            }
-        })
+/// Fails if another host answers. Its cluster may work, and have newer writes.
+pub(crate) async fn check_others_stopped(config: &Config) -> Outcome<()> {
+    let peers = config.peers.iter().filter(|(peer, _)| **peer != config.node);
+    let probes = peers.map(async |(peer, list)| {
+        let calls =
+            list.split(',').map(|address| AdminClient::is_host(address.trim(), PROBE_WITHIN));
+        join_all(calls).await.contains(&true).then(|| peer.to_string())
     });
-    Ok(select_ok(probes).await.is_ok_and(|(is_host, _)| is_host))
+
+    let running: Vec<String> = join_all(probes).await.into_iter().flatten().collect();
+    if running.is_empty() {
+        return Ok(());
+    }
+    Err(format!("these hosts still answer: {}. {STOP_FIRST}", running.join(", ")).into())
 }
 
 fn security_of(tls: Option<&TlsConfig>) -> Outcome<Security> {
     Ok(tls.map(|tls| Security::load(tls, &[])).transpose()?.unwrap_or_default())
 }
 
-fn names(node: &StoppedNode) -> Vec<&str> {
+pub(crate) fn names(node: &StoppedNode) -> Vec<&str> {
     node.parts.iter().map(String::as_str).collect()
 }
 
-const STOP_FIRST: &str = "If its cluster works, start this host with an empty directory, and the \
+const STOP_FIRST: &str = "If their cluster works, start this host with an empty directory, and the \
                           others rebuild its replicated parts. Otherwise stop all hosts first. To \
                           replace only its own sagas or participant, pass --part and --force";
 

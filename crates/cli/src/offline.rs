@@ -1,79 +1,47 @@
-//! The commands `found`, `recover` and `skip`, which change the directory of a stopped node.
+//! The commands `recover` and `skip`, which change the directory of a stopped host.
 
-use std::time::Duration;
+use quorate::internal::{NodeConfig, is_sharded, skip_entry_of};
+use quorate::{Host, Index, NodeId};
+use serde_json::json;
 
-use futures::future::join_all;
-use quorate::{Config, Index, found_alone, recover_alone, skip_entry};
-use serde_json::{Value, json};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-
+use crate::arguments::StoppedNode;
+use crate::hosts::{check_others_stopped, names};
 use crate::report::{Outcome, Report, spinner};
 
-pub(crate) fn found(config: &Config) -> Outcome {
-    found_alone(config)?;
-    Ok(alone(config))
-}
+pub(crate) async fn recover(
+    node: &StoppedNode,
+    from: Option<NodeId>,
+    is_forced: bool,
+    code: Option<&str>,
+) -> Outcome {
+    let config = node.config()?;
+    let id = config.node;
 
-pub(crate) async fn recover(config: &Config, is_forced: bool, code: Option<&str>) -> Outcome {
-    if quorate::internal::is_sharded(config)? {
-        return crate::recovery::alone(config, is_forced, code).await;
+    // With only `--part`, the host accepts a loss, and no host is the survivor.
+    let survivor = from.or_else(|| node.parts.is_empty().then_some(id));
+    let has_shards = || node.part_config().is_ok_and(|main| is_sharded(&main).unwrap_or(false));
+    if survivor == Some(id) && node.parts.is_empty() && has_shards() {
+        return crate::recovery::alone(&config, is_forced, code).await;
     }
 
-    if !is_forced {
-        check_peers_stopped(config).await?;
+    // A survivor replaces the cluster of the others, even one that works.
+    if survivor == Some(id) && !is_forced {
+        check_others_stopped(&config).await?;
     }
-    let _spinner = spinner("reading the log".to_owned());
-    recover_alone(config)?;
-    Ok(alone(config))
+
+    Host::builder(config).recover(survivor, &names(node))?;
+    let mut text = format!("{id} recovers at its next start");
+    if survivor.is_some() {
+        text += ". Start all hosts, the lost ones on empty directories, and `add` those";
+    }
+    Ok(Report::good(text, json!({ "node": id })))
 }
 
-pub(crate) fn skip(config: &Config, index: u64) -> Outcome {
+pub(crate) fn skip(config: &NodeConfig, index: u64) -> Outcome {
     let _spinner = spinner("reading the log".to_owned());
-    skip_entry(config, Index(index))?;
+    skip_entry_of(config, Index(index))?;
+
     let text = format!("{} skips entry {index} once you have run this on most voters", config.node);
-    Ok(Report::good(text, json_of(config)))
+    let json = json!({ "node": config.node, "directory": config.data.to_string_lossy() });
+    Ok(Report::good(text, json))
 }
-
-/// Fails if another node accepts a connection. Its cluster may work, and have newer writes.
-pub(crate) async fn check_peers_stopped(config: &Config) -> Outcome<()> {
-    let peers = config.peers.iter().filter(|(node, _)| **node != config.node);
-    let probes = peers.map(async |(node, addresses)| answers(addresses).await.then_some(node));
-    let running: Vec<String> =
-        join_all(probes).await.into_iter().flatten().map(ToString::to_string).collect();
-
-    if running.is_empty() {
-        return Ok(());
-    }
-    let reason = format!(
-        "these nodes still answer: {}. If their cluster works, start {} with an empty directory, \
-         and they rebuild it. Otherwise stop them first, or pass --force",
-        running.join(", "),
-        config.node
-    );
-    Err(reason.into())
-}
-
-/// `addresses` may be a list with commas.
-async fn answers(addresses: &str) -> bool {
-    let connect =
-        |address: &str| timeout(CONNECT_TIMEOUT, TcpStream::connect(address.trim().to_owned()));
-    let outcomes = join_all(addresses.split(',').map(connect)).await;
-    outcomes.iter().any(|outcome| matches!(outcome, Ok(Ok(_))))
-}
-
-fn alone(config: &Config) -> Report {
-    let directory = config.data.display();
-    let text = format!("{} in {directory} is a cluster of one. {NEXT_STEPS}", config.node);
-    Report::good(text, json_of(config))
-}
-
-fn json_of(config: &Config) -> Value {
-    json!({ "node": config.node, "directory": config.data.to_string_lossy() })
-}
-
-pub(crate) const NEXT_STEPS: &str =
-    "Start it, start the others with empty directories and `founders = []`, and `add` them";
-
-/// Enough for a lookup and a slow link. A machine that is gone costs this time.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

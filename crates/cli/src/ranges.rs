@@ -6,22 +6,13 @@ use quorate_shards::{Client, HaltedReplica, RangeId, RangeStatus};
 use serde_json::{Value, json};
 
 use crate::arguments::Cluster;
-use crate::hosts::Target;
+use crate::hosts::Hosts;
 use crate::report::{Outcome, Report, table};
-use crate::status::{of_one_cluster, or_dash};
+use crate::status::or_dash;
 
-/// Returns a client of the sharded cluster, or of the sharded part, at the addresses.
+/// Returns a client of the sharded part at the addresses.
 pub(crate) async fn sharded(cluster: &Cluster) -> Outcome<Client<()>> {
-    let mut config = cluster.single_config()?;
-    if let Target::Hosts(hosts) = Target::find(cluster).await? {
-        config = hosts.sharded_part(config).await?;
-    }
-
-    for status in of_one_cluster(&config).await?.statuses() {
-        if status.shards.is_none() {
-            return Err("the cluster is not sharded, so it has no ranges".into());
-        }
-    }
+    let config = Hosts::connect(cluster).await?.sharded_part().await?;
     Ok(Client::new(config)?)
 }
 

@@ -4,7 +4,7 @@ use quorate::{Config, recover_alone};
 use quorate_shards::{Client, KeyRange};
 use serde_json::{Value, json};
 
-use crate::offline::check_peers_stopped;
+use crate::hosts::check_others_stopped;
 use crate::report::{Outcome, Report, spinner};
 
 /// Recovers from all running nodes.
@@ -36,7 +36,7 @@ pub(crate) async fn online(client: Client<()>, confirmed: Option<&str>) -> Outco
 
 /// Lets the next start of a stopped node recover from its replicas alone.
 pub(crate) async fn alone(config: &Config, is_forced: bool, confirmed: Option<&str>) -> Outcome {
-    if !is_forced && let Err(error) = check_peers_stopped(config).await {
+    if !is_forced && let Err(error) = check_others_stopped(config).await {
         return Err(
             format!("{error}. To use their data too, start this node, and pass --online").into()
         );

@@ -1,4 +1,4 @@
-//! The command `status`: the answers of all nodes in one table.
+//! The status of a part with Raft: the answers of all its nodes in one table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};

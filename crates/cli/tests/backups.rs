@@ -15,7 +15,7 @@ async fn only_a_whole_backup_is_restored_and_only_into_an_empty_directory() {
     assert_eq!(site.run("verify saved --json").await.json(), saved);
     // A node has two places for backups, which a failed one must not keep.
     for _ in 0..3 {
-        site.fail("backup missing/saved", "cannot write missing/saved").await;
+        site.fail("backup missing/saved", "missing/saved: entity not found").await;
     }
     site.succeed("backup saved").await;
     site.fail("backup n4.toml", "exists and is not a backup").await;
@@ -24,12 +24,13 @@ async fn only_a_whole_backup_is_restored_and_only_into_an_empty_directory() {
     assert!(piped.code == Some(0) && piped.errors.starts_with("wrote a backup"), "{piped:?}");
     node.stop().await;
 
+    site.write_settings(2, [2]);
     let whole = piped.output;
     let mut flipped = whole.clone();
     flipped[whole.len() - 12] ^= 1;
     let cut = whole[..whole.len() - 1].to_vec();
     for (backup, reason) in
-        [(flipped, "corrupt"), (cut, "cut off"), (b"list".to_vec(), "not a Quorate backup")]
+        [(flipped, "corrupt"), (cut, "truncated"), (b"list".to_vec(), "not a Quorate backup")]
     {
         for arguments in ["verify -", "restore - --config n2.toml"] {
             let refused = site.pipe(arguments, backup.clone()).await;
@@ -37,7 +38,7 @@ async fn only_a_whole_backup_is_restored_and_only_into_an_empty_directory() {
         }
     }
     assert!(!fs::exists(site.path("data2")).unwrap());
-    site.fail("restore saved --config n1.toml", "has the log of a node").await;
+    site.fail("restore saved --config n1.toml", "has data of `main`").await;
 
     // mini-etcd pads its snapshots for `etcdctl`.
     let mut padded = whole.clone();
@@ -63,18 +64,20 @@ async fn a_restore_and_a_recovery_beside_a_running_node_need_force() {
     let node = site.start_alone().await;
     site.succeed("backup saved").await;
 
-    site.fail("restore saved --config n2.toml", "these nodes still answer: n1.").await;
+    site.fail("restore saved --config n2.toml", "these hosts still answer: n1.").await;
     assert!(!fs::exists(site.path("data2")).unwrap());
     site.succeed("restore saved --config n2.toml --force").await;
-    site.fail("recover --config n2.toml", "these nodes still answer: n1.").await;
-    site.succeed("recover --config n2.toml --force").await;
+    site.fail("recover --config n2.toml", "these hosts still answer: n1.").await;
+    site.fail("recover --config n2.toml --force", "has no data").await;
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_begins_again_if_its_node_restarts() {
+async fn a_backup_whose_node_restarts_leaves_the_former_file() {
     let site = Site::new();
     let node = site.start_alone().await;
+    site.succeed("backup saved").await;
+    let former = fs::read(site.path("saved")).unwrap();
     node.write("x".repeat(100_000)).await.unwrap();
     let listener = TcpListener::bind(site.client(2)).await.unwrap();
     // Passes one connection on, up to `max_bytes` of replies. Returns whether it was cut there.
@@ -99,8 +102,8 @@ async fn a_backup_begins_again_if_its_node_restarts() {
     };
     let command = format!("backup saved --timeout 1m --addresses {}", site.client(2));
     tokio::select! {
-        _ = site.succeed(&command) => {}
+        () = site.fail(&command, "take another one") => {}
         _ = proxy => {}
     }
-    site.succeed("verify saved").await;
+    assert_eq!(fs::read(site.path("saved")).unwrap(), former);
 }

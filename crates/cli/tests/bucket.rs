@@ -112,7 +112,7 @@ async fn concurrent_backups_stay_apart_and_a_copied_old_one_is_not_restored_unas
     assert_eq!(server.curl("GET", "").unwrap().matches(".backup").count(), 2);
     delete(&site, &[node]).await;
 
-    let cluster = first.json()["cluster"].as_str().unwrap().to_owned();
+    let cluster = first.json()["cluster"].as_str().unwrap().replace("0x", "");
     let copied = format!("/poll/00000900_20200101T000000Z_{cluster}_0.backup");
     server.curl("PUT", &copied).unwrap();
     site.fail(&format!("restore {url} --config n1.toml"), "dates are out of order").await;

@@ -38,8 +38,7 @@ async fn certificates_of_two_runs_work_together_and_give_their_rights() {
     site.succeed(&format!("add 2 {} --config admin.toml", site.peer(2))).await;
     let shown = site.until("status --config reader.toml", |ran| ran.code == Some(0)).await.text();
     assert!(shown.contains("364 days") && shown.contains("29 days"), "{shown}");
-    let plain = site.run("status --timeout 2s").await;
-    assert!(plain.code == Some(1) && plain.text().contains("TLS"), "{}", plain.text());
+    site.fail("status --timeout 2s", "TLS").await;
     futures::join!(nodes[0].stop(), nodes[1].stop());
 }
 

@@ -12,19 +12,23 @@ async fn the_output_keeps_its_names() {
     let run = async |command: &str| site.run(&format!("{command} --json")).await.json();
     let add = |command| format!("{command} 2 {}", site.peer(2));
     assert_eq!(run(&add("add-reader")).await, json!({ "node": 2, "role": "reader" }));
-    assert_eq!(run(&add("add")).await, json!({ "node": 2, "role": "voter" }));
+    assert_eq!(run(&add("add")).await, json!({ "node": 2, "parts": ["main: n2 is a member"] }));
     assert_eq!(run("transfer 1").await, json!({ "leader": 1 }));
-    assert_eq!(run("remove 2").await, json!({ "node": 2, "role": null }));
+    assert_eq!(run("remove 2").await, json!({ "node": 2, "parts": ["main: n2 is not a member"] }));
 
     let status = run(&format!("status --addresses {}", site.client(1))).await;
-    assert_eq!(names(&status), ["cluster", "leader", "nodes", "problems"]);
-    assert_eq!(names(&status["nodes"][0]), ["address", "status"]);
+    assert_eq!(names(&status["parts"]["main"]), ["cluster", "leader", "nodes", "problems"]);
+    assert_eq!(names(&status["parts"]["main"]["nodes"][0]), ["address", "status"]);
     let health = run(&format!("health --addresses {}", site.client(1))).await;
-    assert_eq!(names(&health["nodes"][0]), ["address", "health"]);
-    assert_eq!(names(&run("backup saved").await), ["bytes", "cluster", "index", "term", "time"]);
+    assert_eq!(names(&health), ["cluster", "hosts", "problems"]);
+    assert_eq!(
+        names(&run("backup saved").await),
+        ["bytes", "cluster", "omissions", "parts", "time"]
+    );
+    assert_eq!(run("init").await, json!({ "is_new": false }));
     futures::join!(nodes[0].stop(), nodes[1].stop());
 
-    assert_eq!(names(&run("recover --config n1.toml").await), ["directory", "node"]);
+    assert_eq!(names(&run("recover --config n1.toml").await), ["node"]);
     assert_eq!(
         names(&run("certs --domain a.example --nodes 1 --out c").await),
         ["expires_at", "issued", "kept", "renewed", "warnings"]

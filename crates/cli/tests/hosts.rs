@@ -10,7 +10,7 @@ use quorate::consensus::Register;
 use quorate::crdt::{Replicated, Value};
 use quorate::replication::{Index, Replica, Store};
 use quorate::transactions::{Participant, Resource};
-use quorate::{Host, HostConfig, Node, NodeId};
+use quorate::{Host, Node, NodeId};
 use quorate_crdt::OrSet;
 use quorate_harness::wait_async::until;
 use quorate_replication::Copies;
@@ -29,7 +29,7 @@ struct Service {
 }
 
 #[derive(Default, Deserialize, Serialize)]
-struct Balance(i64);
+pub(crate) struct Balance(pub(crate) i64);
 
 impl Resource for Balance {
     type Work = i64;
@@ -44,10 +44,8 @@ impl Resource for Balance {
 }
 
 impl Service {
-    async fn start(site: &Site, id: usize, is_first: bool) -> Self {
-        let mut config = HostConfig::from_file(site.path(&format!("n{id}.toml"))).unwrap();
-        config.bootstrap = is_first;
-        let host = Host::start(config).await.unwrap();
+    async fn start(site: &Site, id: usize) -> Self {
+        let host = Host::start(site.config(id)).await.unwrap();
         Self {
             words: Node::on(&host, "words").await.unwrap(),
             set: Replicated::on(&host, "sets").await.unwrap().value("set"),
@@ -95,7 +93,11 @@ async fn prepare() -> Site {
 }
 
 async fn start_all(site: &Site, is_first: bool) -> Vec<Service> {
-    join_all([1, 2, 3].map(|id| Service::start(site, id, is_first))).await
+    let services = join_all([1, 2, 3].map(|id| Service::start(site, id))).await;
+    if is_first {
+        site.succeed("init").await;
+    }
+    services
 }
 
 async fn wait_for_health(site: &Site) -> String {
@@ -149,7 +151,7 @@ async fn a_backup_under_load_restores_all_parts_with_constant_money() {
         site.succeed("backup some.bak --part bank --force").await.contains("lacks `bank` at n3")
     );
     site.fail("backup some.bak --part bnak", "is not among [bank, log,").await;
-    site.fail("restore all.bak --config n3.toml", "n1 still answers").await;
+    site.fail("restore all.bak --config n3.toml", "still answer: n1, n2").await;
     join_all(services.iter().map(|it| it.host.stop())).await;
 
     site.fail("restore all.bak --config n1.toml", "has data of `bank`").await;
@@ -240,11 +242,11 @@ async fn a_host_is_added_to_all_parts_that_can_grow_and_removed_again() {
 
     let add = format!("add 4 {}", site.peer(4));
     site.fail(&add, "start n4 at").await;
-    let fourth = Service::start(&site, 4, false).await;
+    let fourth = Service::start(&site, 4).await;
     for _ in 0..2 {
         let report = site.succeed(&add).await;
-        assert_eq!(report.matches("n4 is a member").count(), 2, "{report}");
-        assert_eq!(report.matches("members are fixed as n1, n2, n3").count(), 3, "{report}");
+        assert_eq!(report.matches("n4 is a member").count(), 4, "{report}");
+        assert_eq!(report.matches("members are fixed as n1, n2, n3").count(), 1, "{report}");
     }
     wait_for_health(&site).await;
     assert_eq!(fourth.words.read(|words| words.0.clone()).await.unwrap(), ["1"]);
@@ -254,7 +256,7 @@ async fn a_host_is_added_to_all_parts_that_can_grow_and_removed_again() {
     site.succeed("transfer 1").await;
 
     for _ in 0..2 {
-        assert_eq!(site.succeed("remove 4").await.matches("n4 is not a member").count(), 2);
+        assert_eq!(site.succeed("remove 4").await.matches("n4 is not a member").count(), 4);
     }
     fourth.host.stop().await;
     let status = site.until("status --json", |ran| ran.code == Some(0)).await.json();
@@ -265,7 +267,7 @@ async fn a_host_is_added_to_all_parts_that_can_grow_and_removed_again() {
 /// Scripts rely on the names in the status of hosts, so names may only be added.
 fn assert_released_names(status: &serde_json::Value) {
     let names = |object| crate::conformance::names(object).join(" ");
-    assert_eq!(names(status), "cluster hosts problems");
+    assert_eq!(names(status), "cluster hosts parts problems");
     assert_eq!(names(&status["hosts"][0]), "node status");
 
     let host = &status["hosts"][0]["status"];
@@ -284,9 +286,8 @@ async fn all_parts_are_recovered_from_one_survivor() {
     write(&services, 1).await;
     services[1].assert_has(1).await;
 
-    site.fail("recover --from 2 --config n2.toml", "n1 still answers").await;
+    site.fail("recover --from 2 --config n2.toml", "still answer: n1, n3").await;
     join_all(services.iter().map(|it| it.host.stop())).await;
-    site.fail("recover --config n2.toml", "this is a host").await;
     for id in [1, 3] {
         fs::remove_dir_all(site.path(&format!("data{id}"))).unwrap();
     }
@@ -324,28 +325,4 @@ async fn hosts_are_restored_from_the_last_backup_of_all_parts_in_a_bucket() {
     let restored = start_all(&site, false).await;
     site.until("status", |ran| ran.code == Some(0)).await;
     join_all(restored.iter().map(|it| it.assert_has(1))).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_tool_finds_a_host_behind_its_main_part_without_being_refused() {
-    let site = prepare().await;
-    for has_tls in [true, false] {
-        let mut config = HostConfig::from_file(site.path("n1.toml")).unwrap();
-        config.peers.retain(|node, _| *node == NodeId(1));
-        config.bootstrap = true;
-        config.main_part = Some("words".to_owned());
-        if !has_tls {
-            config.tls = None;
-            fs::remove_file(site.path("client.toml")).unwrap();
-        }
-        let host = Host::start(config).await.unwrap();
-        let words = Node::<Words>::on(&host, "words").await.unwrap();
-
-        let arguments = format!("status --addresses {}", site.peer(1));
-        let status = site.until(&arguments, |ran| ran.code == Some(0)).await.text();
-        assert!(status.contains("1 of 1 hosts answer"), "{status}");
-        let status = words.status().await.unwrap();
-        assert_eq!((status.refused_connections, status.bad_frames), (0, 0));
-        host.stop().await;
-    }
 }

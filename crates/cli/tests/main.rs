@@ -6,6 +6,7 @@ mod backups;
 mod bucket;
 mod certs;
 mod conformance;
+mod handles;
 mod hosts;
 mod members;
 mod operators;

@@ -1,11 +1,9 @@
 //! The status, and changes of the members.
 
-use std::fs::{self, File};
-use std::process::Stdio;
+use std::fs;
+use std::time::Duration;
 
-use quorate::{NodeId, StopError};
-use quorate_harness::Process;
-use quorate_harness::wait_async::until;
+use quorate::StopError;
 
 use crate::site::{HANG, Ran, Site};
 
@@ -13,13 +11,13 @@ use crate::site::{HANG, Ran, Site};
 async fn a_cluster_is_founded_changed_and_shown() {
     let site = Site::new();
     let first = site.start_alone().await;
-    site.fail("found --config n1.toml", "stop it first").await;
+    assert!(site.succeed("init").await.contains("nothing has changed"));
     let others = [site.start(2).await, site.start(3).await, site.start(4).await];
-    // The node is empty until the first one has called it.
-    let is_waiting = |ran: &Ran| ran.role_of("n2").is_some_and(|role| role == "no member");
-    assert_eq!(site.until("status", is_waiting).await.code, Some(1));
+    let is_waiting = |ran: &Ran| ran.text().contains("add n2 to that cluster");
+    let of_second = format!("status --addresses {}", site.client(2));
+    assert_eq!(site.until(&of_second, is_waiting).await.code, Some(1));
 
-    assert_eq!(site.succeed(&format!("add 2 {}", site.peer(2))).await, "n2 votes\n");
+    assert_eq!(site.succeed(&format!("add 2 {}", site.peer(2))).await, "main: n2 is a member\n");
     site.succeed(&format!("add n3 {}", site.peer(3))).await;
     site.succeed(&format!("add-reader 4 {}", site.peer(4))).await;
     // A stall can make the target silent, or its election late.
@@ -33,7 +31,7 @@ async fn a_cluster_is_founded_changed_and_shown() {
     assert_eq!(roles, ["follower", "leader", "follower", "reader"]);
     let of_follower = format!("status --addresses {}", site.client(1));
     site.until(&of_follower, |ran| ran.text().contains("n2 leads, according to n1\n")).await;
-    let json = site.run("status --json").await.json();
+    let json = site.run("status --json").await.json()["parts"]["main"].take();
     assert_eq!(
         (&json["leader"], &json["nodes"][2]["status"]["raft"]["id"]),
         (&2.into(), &3.into())
@@ -50,12 +48,13 @@ async fn a_cluster_is_founded_changed_and_shown() {
     assert_eq!(shown.code, Some(1));
     assert_eq!(site.run("health --timeout 2s").await.code, Some(1));
     site.fail("transfer 3", "the target does not answer").await;
-    site.fail("remove 1", "with --force").await;
+    site.fail("remove 1", "force").await;
     site.fail(&format!("add-reader 1 {}", site.peer(1)), "would lose its majority").await;
     site.succeed("remove 3").await;
-    site.fail("remove 3", "n3 is not a member").await;
-    site.fail("add 4 127.0.0.1:9", "move it with `add-reader`").await;
+    site.fail("remove 9", "n9 is not a host").await;
+    site.fail("add 4 127.0.0.1:9", "start n4 at").await;
     assert!(site.succeed("add-reader 4 127.0.0.1:9").await.contains("and no longer"));
+    site.succeed(&format!("add-reader 4 {}", site.peer(4))).await;
 
     // The node that has the call is the one that ends.
     site.succeed("remove 2").await;
@@ -64,39 +63,17 @@ async fn a_cluster_is_founded_changed_and_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_change_says_what_it_waits_for() {
+async fn an_addition_waits_a_moment_for_its_host_and_names_one_that_is_absent() {
     let site = Site::new();
     let first = site.start_alone().await;
-    let arguments = format!("add 2 {} --addresses {}", site.peer(2), site.client(1));
-    let errors = || fs::read_to_string(site.path("errors")).unwrap();
-    let mut command = site.command(&arguments);
-    command.stdout(Stdio::null()).stderr(File::create(site.path("errors")).unwrap());
-    let mut adding = Process::spawn(&mut command).unwrap();
-    until(async || errors().contains("waiting: n2 ")).await;
+    let add = format!("add 2 {} --addresses {}", site.peer(2), site.client(1));
+    site.fail(&add, "start n2 at").await;
 
-    let second = site.start(2).await;
-    until(async || adding.try_wait().unwrap().is_some()).await;
-    assert!(adding.wait().unwrap().success(), "{}", errors());
+    let (_, second) = futures::join!(site.succeed(&add), async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        site.start(2).await
+    });
     futures::join!(first.stop(), second.stop());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_addition_fails_if_it_is_taken_back_or_loses_its_cluster() {
-    let site = Site::new();
-    let first = site.start_alone().await;
-    let add = format!("add 2 {} --timeout 5s --addresses {}", site.peer(2), site.client(1));
-    let until_begun = async || {
-        let status = format!("status --addresses {}", site.client(1));
-        site.until(&status, |ran| ran.role_of("n2").is_some()).await;
-    };
-    futures::join!(site.fail(&add, "has taken this change of n2 back"), async {
-        until_begun().await;
-        first.remove(NodeId(2)).await.unwrap();
-    });
-    futures::join!(site.fail(&add, "the change may still happen"), async {
-        until_begun().await;
-        first.stop().await;
-    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,7 +106,7 @@ async fn a_stopped_node_skips_an_entry_and_is_recovered() {
     let identity = node.status().await.unwrap().identity;
     node.stop().await;
 
-    site.fail("recover --config n2.toml", "does not have all data").await;
+    site.fail("recover --config n2.toml", "has no data").await;
     assert_eq!(site.run("recover --config n1.toml --json").await.json()["node"], 1);
     let node = site.start(1).await;
     assert_eq!(node.read(|words| words.0.join(" ")).await.unwrap(), "tea milk");
@@ -140,23 +117,21 @@ async fn a_stopped_node_skips_an_entry_and_is_recovered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_command_picks_one_of_two_clusters_by_chance() {
     let site = Site::new();
-    site.succeed("found --config n2.toml").await;
+    site.write_settings(2, [2]);
     let nodes = [site.start_alone().await, site.start(2).await];
-    let is_shown = |ran: &Ran| ran.text().contains("n2: belongs to the cluster");
-    assert_eq!(site.until("status", is_shown).await.code, Some(1));
-    for command in ["backup saved", "add 3 127.0.0.1:9", "remove 1", "transfer"] {
+    site.init(2).await;
+    for command in ["status", "health", "backup saved", "add 3 127.0.0.1:9", "remove 1", "transfer"]
+    {
         site.fail(command, "several clusters").await;
     }
-    let both = format!("health --addresses {},{}", site.client(1), site.client(2));
-    let is_named = |ran: &Ran| ran.text().contains("belongs to another cluster");
-    assert_eq!(site.until(&both, is_named).await.code, Some(1));
 
-    // With the identity, a client uses only that cluster.
-    let identity = nodes[0].status().await.unwrap().identity.unwrap();
-    site.append("client.toml", &format!("identity = \"{identity}\"\n"));
-    for _ in 0..4 {
-        assert_eq!(site.run("backup saved --json").await.json()["cluster"], identity.to_string());
-    }
+    // With the identity, the tool calls no other cluster.
+    let status = site.run(&format!("status --json --addresses {}", site.client(1))).await.json();
+    let identity = &status["cluster"];
+    site.append("client.toml", &format!("identity = {identity}\n"));
+    let back_up = |id| format!("backup saved --json --addresses {}", site.client(id));
+    assert_eq!(site.run(&back_up(1)).await.json()["cluster"], *identity);
+    assert_eq!(site.run(&back_up(2)).await.code, Some(1));
     futures::join!(nodes[0].stop(), nodes[1].stop());
 }
 
@@ -168,11 +143,11 @@ async fn mistakes_are_explained() {
     {
         assert_eq!(site.run(wrong).await.code, Some(2), "{wrong}");
     }
-    site.fail("status --addresses nonsense", "`nonsense` is wrong").await;
+    site.fail("status --addresses nonsense", "it has no port").await;
     site.fail("status --config n1.toml", "n1.toml:1").await;
-    site.fail("found --config client.toml", "client.toml:1").await;
+    site.fail("recover --config client.toml", "client.toml:1").await;
     let down = site.run("transfer --timeout 200ms --json").await;
-    assert!(down.json()["error"].as_str().unwrap().starts_with("cannot reach"), "{down:?}");
+    assert!(down.json()["error"].as_str().unwrap().starts_with("no host answers"), "{down:?}");
     fs::remove_file(site.path("client.toml")).unwrap();
     site.fail("status", "pass --addresses").await;
     for key in ["IDENTITY", "TIMEOUT", "TLS_KEY"] {

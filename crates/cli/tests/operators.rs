@@ -1,7 +1,5 @@
 //! The tasks that an operator performs alike for a `Node` and for `Shards`.
 
-use std::fs;
-
 use quorate::{Config, Node};
 use quorate_redb::Redb;
 use quorate_shards::{Layout, Shards};
@@ -11,21 +9,22 @@ use crate::site::{Site, Words};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_can_stop_only_while_the_others_are_a_healthy_majority() {
     let check = async |is_sharded| {
-        let site = with_three_founders();
+        let site = Site::of_three();
         let mut nodes: Vec<Box<dyn Send>> = Vec::new();
         for id in 1..=3 {
-            let config = config(&site, id);
+            let config = site.config(id);
             nodes.push(if is_sharded {
                 Box::new(start(config).await)
             } else {
                 Box::new(Node::<Words>::start(config).await.unwrap())
             });
         }
+        site.init(1).await;
         site.until("health", |ran| ran.code == Some(0)).await;
         site.until("can-stop n2", |ran| ran.code == Some(0)).await;
         site.fail("can-stop 9", "n9 is not a member").await;
         if !is_sharded {
-            site.fail("ranges", "not sharded").await;
+            site.fail("ranges", "no part is sharded").await;
         }
 
         nodes.pop();
@@ -37,11 +36,12 @@ async fn a_node_can_stop_only_while_the_others_are_a_healthy_majority() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tool_shows_the_key_of_a_halted_range_and_skips_its_command() {
-    let site = with_three_founders();
+    let site = Site::of_three();
     let mut nodes = Vec::new();
     for id in 1..=3 {
-        nodes.push(start(config(&site, id)).await);
+        nodes.push(start(site.config(id)).await);
     }
+    site.init(1).await;
     nodes[0].write("room 7", "tea".to_owned()).await.unwrap();
     let has_size =
         |range: &serde_json::Value| range["bytes"].as_u64() > Some(0) && !range["leader"].is_null();
@@ -64,21 +64,6 @@ async fn the_tool_shows_the_key_of_a_halted_range_and_skips_its_command() {
 
     site.fail("skip 1 --range 2", "no replica of range 2 has halted").await;
     assert_eq!(site.run("skip 1").await.code, Some(2));
-}
-
-fn with_three_founders() -> Site {
-    let site = Site::new();
-    for id in 1..=3 {
-        let path = site.path(&format!("n{id}.toml"));
-        let text =
-            fs::read_to_string(&path).unwrap().replace("founders = []", "founders = [1, 2, 3]");
-        fs::write(path, text).unwrap();
-    }
-    site
-}
-
-fn config(site: &Site, id: usize) -> Config {
-    Config::from_file(site.path(&format!("n{id}.toml"))).unwrap()
 }
 
 async fn start(config: Config) -> Shards<Words> {

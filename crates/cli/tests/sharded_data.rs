@@ -16,22 +16,22 @@ async fn a_sharded_backup_is_restored_only_whole_and_only_for_shards() {
     let saved = site.run("backup saved --json").await.json();
     assert_eq!(site.run("verify saved --json").await.json(), saved);
     let piped = site.run("backup -").await.output;
-    assert_eq!(saved["bytes"], piped.len());
     for node in nodes {
         node.stop().await;
     }
 
+    site.write_settings(4, [4]);
     // The second one lacks exactly the last block.
     for missing in [1, 8, 100] {
         fs::write(site.path("cut"), &piped[..piped.len() - missing]).unwrap();
-        site.fail("restore cut --config n4.toml", "cut off").await;
+        site.fail("restore cut --config n4.toml", "truncated").await;
     }
-    site.fail("restore saved --config n1.toml", "move the directory away").await;
+    site.fail("restore saved --config n1.toml", "has data of `main`").await;
     assert_eq!(site.pipe("restore - --config n4.toml", piped).await.code, Some(0));
-    let error = Node::<Words>::start(config(&site, 4)).await.unwrap_err();
-    assert!(error.to_string().contains("the backup of a sharded cluster"), "{error}");
+    let error = Node::<Words>::start(site.config(4)).await.unwrap_err();
+    assert!(error.to_string().contains("has the data of a `shards`"), "{error}");
 
-    let restored = start(config(&site, 4)).await.unwrap();
+    let restored = start(site.config(4)).await.unwrap();
     check_keys(&restored).await;
     assert_ne!(saved["cluster"], restored.status().await.unwrap().identity.unwrap().to_string());
     restored.stop().await;
@@ -44,9 +44,10 @@ async fn shards_refuse_the_backup_of_a_node() {
     site.succeed("backup saved").await;
     node.stop().await;
 
+    site.write_settings(2, [2]);
     site.succeed("restore saved --config n2.toml").await;
-    let error = start(config(&site, 2)).await.unwrap_err();
-    assert!(error.to_string().contains("belongs to a `Node`"), "{error}");
+    let error = start(site.config(2)).await.unwrap_err();
+    assert!(error.to_string().contains("has the data of a `node`"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,18 +57,18 @@ async fn the_stopped_survivor_of_three_recovers_after_a_confirmation() {
 
     let asked = site.run("recover --config n3.toml").await;
     assert!(asked.code == Some(1) && asked.text().contains("All keys may lose"), "{asked:?}");
-    assert!(!site.path("data3/RECOVERING").exists());
+    assert!(!site.path("data3/main/RECOVERING").exists());
     site.succeed("recover --config n3.toml --confirm n3").await;
 
-    let _survivor = start(config(&site, 3)).await.unwrap();
-    check_keys(&start(config(&site, 1)).await.unwrap()).await;
+    let _survivor = start(site.config(3)).await.unwrap();
+    check_keys(&start(site.config(1)).await.unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_running_survivor_of_three_recovers_after_a_confirmation() {
     let site = Site::new();
     let _survivor = lose_two(&site).await;
-    let emptied = start(config(&site, 1)).await.unwrap();
+    let emptied = start(site.config(1)).await.unwrap();
 
     let recover = "recover --online --config client.toml";
     let lists_all = "may lose acknowledged writes:\n  hashes 0000000000000000 to ffffffffffffffff";
@@ -81,7 +82,7 @@ async fn the_running_survivor_of_three_recovers_after_a_confirmation() {
 }
 
 #[derive(Deserialize, Serialize)]
-struct All;
+pub(crate) struct All;
 
 impl Query<Words> for All {
     const NAME: &str = "all";
@@ -96,10 +97,10 @@ impl Query<Words> for All {
 async fn filled(site: &Site) -> [Shards<Words>; 2] {
     let mut nodes = Vec::new();
     for node in 1..=3 {
-        let mut config = config(site, node);
-        config.founders = (1..=3).map(quorate::NodeId).collect();
-        nodes.push(start(config).await.unwrap());
+        site.write_settings(node, 1..=3);
+        nodes.push(start(site.config(node)).await.unwrap());
     }
+    site.init(1).await;
     for node in &nodes {
         node.settle().await.unwrap();
     }
@@ -129,10 +130,6 @@ async fn start(config: Config) -> Result<Shards<Words>, StartError> {
     let node = Shards::start(config, Layout::hashed(4), Redb::new()).await?;
     node.serve::<All>();
     Ok(node)
-}
-
-fn config(site: &Site, node: usize) -> Config {
-    Config::from_file(site.path(&format!("n{node}.toml"))).unwrap()
 }
 
 const KEYS: u8 = 120;

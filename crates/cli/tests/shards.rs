@@ -17,19 +17,19 @@ async fn a_sharded_cluster_with_tls_is_changed_shown_and_measured() {
         let addresses = format!("addresses = {:?}\n", [site.client(1), site.client(2)]);
         fs::write(site.path(&format!("{right}.toml")), addresses + &tls(right)).unwrap();
     }
-    let first = start(&site, 1, "founders = [1]\nzone = \"east\"\nreplace_after = \"1h\"").await;
-    let second = start(&site, 2, "founders = []\nmax_range_bytes = \"1 MiB\"").await;
+    let first = start(&site, 1, "zone = \"east\"\nreplace_after = \"1h\"").await;
+    let second = start(&site, 2, "max_range_bytes = \"1 MiB\"").await;
+    site.init(1).await;
 
     let client = |file| Client::<Words>::new(ClientConfig::from_file(site.path(file)).unwrap());
     client("admin.toml").unwrap().write("key", "tea".to_owned()).await.unwrap();
     let refused = client("reader.toml").unwrap().write("key", "tea".to_owned()).await;
     assert!(matches!(refused, Err(ClientError::Forbidden { .. })), "{refused:?}");
-    let plain = site.run("status --timeout 2s").await;
-    assert!(plain.code == Some(1) && plain.text().contains("TLS"), "{}", plain.text());
+    site.fail("status --timeout 2s", "TLS").await;
 
     site.fail(&format!("add 2 {} --config reader.toml", site.peer(2)), "`admin`").await;
     let added = site.succeed(&format!("add 2 {} --config admin.toml", site.peer(2))).await;
-    assert!(added.starts_with("n2 has joined"), "{added}");
+    assert!(added.contains("n2 is a member"), "{added}");
     let is_spread = |ran: &Ran| {
         let has_row = |node| ran.text().lines().any(|line| counts(line) == [node, "4", "0", "2"]);
         ran.code == Some(0) && has_row("n1") && has_row("n2")
@@ -59,7 +59,7 @@ async fn a_sharded_cluster_with_tls_is_changed_shown_and_measured() {
 
 async fn start(site: &Site, node: usize, settings: &str) -> Shards<Words> {
     let path = site.path(&format!("n{node}.toml"));
-    let text = fs::read_to_string(&path).unwrap().replace("founders = []", settings);
+    let text = format!("{settings}\n{}", fs::read_to_string(&path).unwrap());
     fs::write(&path, text + &tls(&format!("n{node}"))).unwrap();
     let layout = Layout::hashed(4).with_replicas(1);
     Shards::start(Config::from_file(path).unwrap(), layout, Redb::new()).await.unwrap()

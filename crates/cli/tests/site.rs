@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::certs::tls;
+
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(crate) struct Words(pub(crate) Vec<String>);
 
@@ -30,7 +32,8 @@ impl StateMachine for Words {
 /// The word "hang" is applied only while this lock is free.
 pub(crate) static HANG: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// Has `n1.toml` to `n4.toml` without founders, and `client.toml` with the first three nodes.
+/// Has `n1.toml` to `n4.toml`, which list the peers up to the own node, and `client.toml` with the
+/// first three nodes.
 pub(crate) struct Site {
     root: TempDir,
     ports: Ports,
@@ -47,19 +50,33 @@ pub(crate) struct Ran {
 impl Site {
     pub(crate) fn new() -> Self {
         let site = Self { root: tempfile::tempdir().unwrap(), ports: Ports::for_test(8) };
-        let peers: String = (1..=4).map(|id| format!("{id} = \"{}\"\n", site.peer(id))).collect();
         for id in 1..=4 {
-            let client = site.client(id);
-            let settings = format!(
-                "node = {id}\ndata = \"data{id}\"\nclient_address = \"{client}\"\nfounders = []\n\
-                 election_timeout = \"400ms\"\nheartbeat_interval = \"50ms\"\n\
-                 request_timeout = \"1m\"\n[peers]\n{peers}"
-            );
-            fs::write(site.path(&format!("n{id}.toml")), settings).unwrap();
+            site.write_settings(id, 1..=id);
         }
         let addresses = [1, 2, 3].map(|id| site.client(id));
         fs::write(site.path("client.toml"), format!("addresses = {addresses:?}\n")).unwrap();
         site
+    }
+
+    /// Like [`new`](Self::new), but the first three nodes list each other.
+    pub(crate) fn of_three() -> Self {
+        let site = Self::new();
+        for id in 1..=3 {
+            site.write_settings(id, 1..=3);
+        }
+        site
+    }
+
+    pub(crate) fn write_settings(&self, id: usize, peers: impl IntoIterator<Item = usize>) {
+        let line = |peer| format!("{peer} = \"{}\"\n", self.peer(peer));
+        let settings = format!(
+            "node = {id}\ndata = \"data{id}\"\nclient_address = \"{}\"\n\
+             election_timeout = \"400ms\"\nheartbeat_interval = \"50ms\"\n\
+             request_timeout = \"1m\"\n[peers]\n{}",
+            self.client(id),
+            String::from_iter(peers.into_iter().map(line))
+        );
+        fs::write(self.path(&format!("n{id}.toml")), settings).unwrap();
     }
 
     pub(crate) fn peer(&self, id: usize) -> String {
@@ -79,16 +96,28 @@ impl Site {
         file.write_all(text.as_bytes()).unwrap();
     }
 
+    pub(crate) fn config(&self, id: usize) -> Config {
+        Config::from_file(self.path(&format!("n{id}.toml"))).unwrap()
+    }
+
     pub(crate) async fn start(&self, id: usize) -> Node<Words> {
-        Node::start(Config::from_file(self.path(&format!("n{id}.toml"))).unwrap()).await.unwrap()
+        Node::start(self.config(id)).await.unwrap()
     }
 
     /// Founds a cluster of the first node, and starts it.
     pub(crate) async fn start_alone(&self) -> Node<Words> {
-        self.succeed("found --config n1.toml").await;
         let node = self.start(1).await;
+        self.init(1).await;
         node.write("tea".to_owned()).await.unwrap();
         node
+    }
+
+    /// Runs `init` at the node `id`. If that has TLS, it uses the certificates in `c`.
+    pub(crate) async fn init(&self, id: usize) {
+        let tls = if self.config(id).tls.is_some() { tls("admin") } else { String::new() };
+        fs::write(self.path("init.toml"), format!("addresses = {:?}\n{tls}", [self.client(id)]))
+            .unwrap();
+        self.succeed("init --config init.toml").await;
     }
 
     /// Returns a command that runs the program. The arguments are separated by spaces. As in a

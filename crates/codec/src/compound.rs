@@ -10,7 +10,7 @@ use serde::ser::{
     SerializeTupleStruct, SerializeTupleVariant,
 };
 
-use crate::digest::{Digest, Kind, hash_bytes, pair};
+use crate::digest::{Digest, Kind, Look, hash_bytes, pair};
 use crate::encoder::{Encoder, variant_digest};
 use crate::error::EncodeError;
 use crate::headers::Index;
@@ -69,7 +69,7 @@ impl<'e, 'a> Compound<'e, 'a> {
         let order = encoder.order;
         Ok(Self {
             kind,
-            name: if name.is_empty() { 0 } else { hash_bytes(name.as_bytes()) },
+            name: if name.is_empty() { 0 } else { encoder.hash_of_type(name) },
             variant: None,
             header_position,
             len: 0,
@@ -116,6 +116,11 @@ impl<'e, 'a> Compound<'e, 'a> {
         let may_be_field = self.kind == Kind::Struct || self.header_position.is_some();
         if may_be_field && value.is_explicit() {
             self.encoder.explicit.push(self.entry);
+        }
+        // A later version of the type may have further fields, which have their defaults.
+        let looks_unused = value.look != Look::Full && !value.is_some;
+        if self.encoder.spans_versions && looks_unused && self.kind == Kind::Struct {
+            return;
         }
         self.add(pair(self.key, value.hash));
     }

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::check::{Written, added_somes, headers_or_error};
 use crate::encoder::{self, Limits};
-use crate::error::{Cause, EncodeError};
+use crate::error::EncodeError;
 use crate::form::Form;
 use crate::headers::Headers;
 use crate::limits::UNLIMITED;
@@ -49,9 +49,8 @@ fn encode_in_any_form<T: Serialize + DeserializeOwned>(
             };
 
             // A value that is too deep fails in every form, so give up at once.
-            let is_too_deep = matches!(error.cause(), Cause::TooDeep { .. } | Cause::OutOfStack);
             match form.next() {
-                Some(next) if !is_too_deep => form = next,
+                Some(next) if !error.is_too_deep() => form = next,
                 _ => return Err(error),
             }
         }
@@ -92,7 +91,7 @@ fn with_buffer<R>(work: impl FnOnce(&mut BytesMut) -> R) -> R {
 }
 
 /// The depth limits for commands. A tokio worker has 2 MiB of stack, and the caller needs some.
-const COMMAND: Limits = Limits { max_levels: 1024, max_stack_bytes: 1280 << 10 };
+pub(crate) const COMMAND: Limits = Limits { max_levels: 1024, max_stack_bytes: 1280 << 10 };
 
 /// The largest buffer that a thread keeps for reuse.
 const BUFFER_BYTES_MAX: usize = 64 << 10;

@@ -12,6 +12,7 @@ use serde::ser::{Serialize, SerializeSeq as _, Serializer};
 use crate::byte::as_byte;
 use crate::compound::Compound;
 use crate::digest::{Digest, Kind, Look, float_bits, hash_bytes, pair};
+use crate::encode::COMMAND;
 use crate::error::{Cause, EncodeError, Hazard};
 use crate::form::Form;
 use crate::headers::Index;
@@ -48,6 +49,8 @@ pub(crate) struct Encoder<'a> {
     pub(crate) explicit: Vec<Index>,
     /// Whether the order within the current value is part of the fingerprint.
     pub(crate) order: Order,
+    /// Whether the fingerprint leaves out the names of types, and fields that look unused.
+    pub(crate) spans_versions: bool,
 }
 
 /// How deep a value may be.
@@ -135,6 +138,14 @@ pub(crate) fn hash_in_order<T: Serialize>(state: &T) -> Result<u64, EncodeError>
     Ok(state.serialize(&mut encoder)?.hash)
 }
 
+/// Like [`hash_in_order`], without the names of types and without fields that look unused.
+pub(crate) fn hash_across_versions<T: Serialize>(command: &T) -> Result<u64, EncodeError> {
+    let mut encoder = Encoder::new(Output::default(), Form::Arrays, COMMAND);
+    encoder.order = Order::of_state::<T>();
+    encoder.spans_versions = true;
+    Ok(command.serialize(&mut encoder)?.hash)
+}
+
 /// Returns each `Some` around a nil in `value`.
 pub(crate) fn somes_of<T: Serialize>(value: &T, form: Form) -> Vec<SomeNil> {
     let encoded = write_to(value, form, UNLIMITED, Output::default(), None);
@@ -158,7 +169,14 @@ impl<'a> Encoder<'a> {
             next_entry: 0,
             explicit: Vec::new(),
             order: Order::Ignored,
+            spans_versions: false,
         }
+    }
+
+    /// Returns the share of the name of a type in the fingerprint.
+    #[inline]
+    pub(crate) fn hash_of_type(&self, name: &str) -> u64 {
+        if self.spans_versions { 0 } else { hash_bytes(name.as_bytes()) }
     }
 
     /// Enters a nesting level, and fails if that exceeds a limit.
@@ -416,7 +434,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
             self.out.header(Header::Array, 0)?;
             Look::Empty
         };
-        Ok(Digest { look, ..Digest::new(Kind::Unit, hash_bytes(name.as_bytes())) })
+        Ok(Digest { look, ..Digest::new(Kind::Unit, self.hash_of_type(name)) })
     }
 
     #[inline]
@@ -427,7 +445,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
         variant: &'static str,
     ) -> Result<Digest, EncodeError> {
         self.out.text(variant)?;
-        Ok(variant_digest(variant, hash_bytes(name.as_bytes())))
+        Ok(variant_digest(variant, self.hash_of_type(name)))
     }
 
     fn serialize_newtype_struct<T: ?Sized + Serialize>(
@@ -440,8 +458,8 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
         }
         self.check_stack()?;
         self.order = self.order.of_content(name).of_child::<T>();
-        let content = value.serialize(self)?;
-        let hash = Digest::new(Kind::Newtype, pair(hash_bytes(name.as_bytes()), content.hash)).hash;
+        let content = value.serialize(&mut *self)?;
+        let hash = Digest::new(Kind::Newtype, pair(self.hash_of_type(name), content.hash)).hash;
         Ok(Digest { hash, ..content })
     }
 
@@ -456,7 +474,7 @@ impl<'e, 'a> Serializer for &'e mut Encoder<'a> {
         self.begin_variant(variant)?;
         self.order = self.order.of_content(name).of_child::<T>();
         let content = value.serialize(&mut *self).map_err(|error| error.within(variant))?;
-        let digest = variant_digest(variant, pair(hash_bytes(name.as_bytes()), content.hash));
+        let digest = variant_digest(variant, pair(self.hash_of_type(name), content.hash));
         self.leave(digest);
         self.ascend();
         Ok(digest)

@@ -88,6 +88,13 @@ impl EncodeError {
         self
     }
 
+    /// Returns whether the value is nested deeper than a limit allows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_too_deep(&self) -> bool {
+        matches!(self.0.cause, Cause::TooDeep { .. } | Cause::OutOfStack)
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.0.path
     }

@@ -36,6 +36,12 @@ pub fn state_fingerprint<T: Serialize>(state: &T) -> Option<u64> {
     if_stable(|| encoder::hash_in_order(state))
 }
 
+/// Like [`state_fingerprint`], for the command of an idempotency key. The hash is stored, so it
+/// stays the same if a type is renamed, or if a struct gains a field that is empty.
+pub fn command_fingerprint<T: Serialize>(command: &T) -> Option<u64> {
+    if_stable(|| encoder::hash_across_versions(command))
+}
+
 /// Returns a hash of `bytes` that is equal on all platforms.
 #[must_use]
 pub fn hash_bytes(bytes: &[u8]) -> u64 {

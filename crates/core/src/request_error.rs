@@ -36,8 +36,9 @@ pub enum RequestError {
         /// The cause.
         reason: String,
     },
-    /// The part has an empty directory, and its host has not let it start within 10 s.
-    #[error("the part has not started: {reason}")]
+    /// The node cannot serve the request at present, for example because it has an empty directory
+    /// or has yet to hear from a peer. Try again, or ask another node.
+    #[error("the node is not ready: {reason}")]
     NotReady {
         /// The cause, and the remedy.
         reason: String,
@@ -53,6 +54,11 @@ impl RequestError {
     /// Makes an [`Unreadable`](Self::Unreadable).
     pub fn unreadable(reason: impl ToString) -> Self {
         Self::Unreadable { reason: reason.to_string() }
+    }
+
+    /// Makes a [`NotReady`](Self::NotReady).
+    pub fn not_ready(reason: impl ToString) -> Self {
+        Self::NotReady { reason: reason.to_string() }
     }
 
     /// Makes an [`Unknown`](Self::Unknown).

@@ -65,8 +65,7 @@ async fn a_saga_moves_to_another_machine_without_a_disk() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("unused");
     let start = async |machine| {
-        let mut config = HostConfig::new(NodeId(1), &data, [(NodeId(1), "127.0.0.1:0")]);
-        config.bootstrap = machine == "a";
+        let config = HostConfig::new(NodeId(1), &data, [(NodeId(1), "127.0.0.1:0")]);
         let host =
             Host::builder(config).storage(bucket.storages("shop", TOKEN)).start().await.unwrap();
         let functions = Functions::with_state(machine).with("trip", trip);

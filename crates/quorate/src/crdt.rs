@@ -7,10 +7,11 @@ mod part;
 mod replicated;
 mod service;
 mod value;
+mod waiters;
 
-pub use quorate_crdt::named::{Changes, ChangesError, Element, Storable};
+pub use quorate_crdt::named::{Changes, ChangesError, Element, ParseTokenError, Storable, Token};
 #[doc(no_inline)]
 pub use quorate_crdt::*;
 
 pub use self::replicated::Replicated;
-pub use self::value::Value;
+pub use self::value::{Receipt, Value};

@@ -9,7 +9,7 @@ pub use quorate_transport::directory::{BoxError, ConfigError, StartError, StopEr
 #[cfg(feature = "tls")]
 pub use quorate_transport::{TlsConfig, TlsStage};
 
-pub use crate::running::{Boot, Caller, Config, Environment, Running, Status};
+pub use crate::running::{Boot, Caller, CoreConfig, Environment, Running, Status};
 #[cfg(feature = "grpc")]
 pub use crate::server::GrpcService;
 #[cfg(feature = "websocket")]
@@ -17,9 +17,12 @@ pub use crate::server::HttpService;
 #[cfg(feature = "http")]
 pub use crate::server::MonitoringService;
 pub use crate::server::{
-    AdminError, BackupInfo, CustomPart, Host, HostBuilder, HostConfig, HostStatus, MemberChange,
-    Operable, PartConfig, PartStatus, verify_backup,
+    AdminError, BackupInfo, Config, CustomPart, Founding, Host, HostBuilder, HostStatus, Init,
+    MemberChange, Operable, PartConfig, PartStatus, Tuning, verify_backup,
 };
+
+/// Another name of [`Config`].
+pub type HostConfig = Config;
 
 /// The type parameter with which [`Host`] implements the traits of the families, such as the one
 /// that `Cluster::on` takes. The compiler infers it.

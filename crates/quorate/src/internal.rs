@@ -12,18 +12,20 @@ use crate::engine::protocol::calls::refusal;
 use crate::engine::server::directory;
 use crate::engine::state::machine::erased;
 use crate::engine::state::work;
-use crate::{ClientError, Config, Machine, PeerProblem, Reason, StartError};
+use crate::{ClientError, Machine, PeerProblem, Reason, StartError};
 
 pub use crate::engine::values::{decode_snapshot, decode_value, encode_snapshot, encode_value};
 pub use sharded::{BackupContent, Ranges, Sharded};
 pub use start::{Resources, Running};
 pub use table::{Table, Ticket};
 
-pub use crate::engine::admin::backup::StagedBackup;
+pub use crate::engine::admin::backup::{StagedBackup, restore_node};
+pub use crate::engine::admin::offline::{recover_node, skip_entry_of};
 pub use crate::engine::admin::status::blank_status;
 pub use crate::engine::client::{
-    decode_answer, encode_request, read_bytes, settle_echoes, write_bytes,
+    decode_answer, encode_command, encode_request, read_bytes, settle_echoes, write_bytes,
 };
+pub use crate::engine::config::NodeConfig;
 pub use crate::engine::node::part::attach;
 pub use crate::engine::node::remote::admit_command;
 pub use crate::engine::node::start::fitted_log_config;
@@ -35,7 +37,7 @@ pub use crate::engine::server::Server;
 pub use crate::engine::server::directory::{
     check_sharded, end_recovery, has_lost_log, is_recovering, is_sharded, write_sharded,
 };
-pub use crate::engine::server::part::{Restore, open_part};
+pub use crate::engine::server::part::{Restore, open_part, start_private};
 pub use crate::engine::state::disk::{Buffered, Commits, Export, horizon_of, take_field};
 pub use crate::engine::state::machine::KeyError;
 pub use crate::engine::state::program::program;
@@ -50,12 +52,12 @@ pub use crate::server::{
 pub use quorate_wal::data_dir::Place;
 
 #[must_use]
-pub fn raft_config(config: &Config) -> raft::Config {
+pub fn raft_config(config: &NodeConfig) -> raft::Config {
     config.raft()
 }
 
 #[must_use]
-pub fn max_command_bytes(config: &Config) -> usize {
+pub fn max_command_bytes(config: &NodeConfig) -> usize {
     config.allowed_command_bytes()
 }
 
@@ -77,12 +79,12 @@ pub fn compare_with_echo<S: Machine>(command: &[u8], echo: &[u8]) -> TrialResult
 }
 
 /// Returns the text of the file `SKIP`. Blocks.
-pub fn read_skip_note(config: &Config) -> Result<Option<String>, StartError> {
+pub fn read_skip_note(config: &NodeConfig) -> Result<Option<String>, StartError> {
     directory::read(config, directory::SKIP)
 }
 
 /// Replaces the file `SKIP`.
-pub async fn write_skip_note(config: &Config, note: String) -> Result<(), StartError> {
+pub async fn write_skip_note(config: &NodeConfig, note: String) -> Result<(), StartError> {
     let own_config = config.clone();
     let write = move || directory::write(&own_config, directory::SKIP, note);
     crate::engine::server::blocking(config.runtime(), write).await

@@ -45,13 +45,12 @@ pub use quorate_partitioning as partitioning;
 pub use quorate_resilience as resilience;
 
 // The names of a first program.
-pub use engine::config::{Config, ConfigError};
 pub use engine::error::{ReadError, StartError, StopError, WriteError};
 pub use engine::node::{Node, RequestKey};
 pub use engine::state::machine::StateMachine;
 pub use engine::store;
 #[doc(inline)]
-pub use host::{Host, HostConfig};
+pub use host::{Config, ConfigError, Host, HostConfig, Tuning};
 pub use quorate_core::NodeId;
 
 // Short paths for the names of the modules, and the names of other crates in our signatures.
@@ -62,8 +61,7 @@ pub use host::{TlsConfig, TlsStage};
 pub use {
     admin::{
         Backup, BackupError, BackupInfo, ClusterId, Health, PeerProblem, Reason, ShardCounts,
-        Status, Summary, force_restore, found_alone, recover_alone, restore, skip_entry,
-        verify_backup,
+        Status, Summary, recover_alone, restore, skip_entry, verify_backup,
     },
     bytes::Bytes,
     client::{Client, ClientConfig, ClientError, Query, Right},

@@ -15,6 +15,7 @@ mod launch;
 mod listen;
 mod part;
 mod pins;
+mod rejection;
 mod start;
 mod status;
 mod storage;
@@ -36,7 +37,7 @@ use self::launch::{Owner, Started};
 use crate::server::Host;
 
 pub use self::caller::Caller;
-pub use self::config::Config;
+pub use self::config::CoreConfig;
 pub use self::environment::{Boot, Environment};
 pub use self::listen::listen;
 pub use self::part::Family;
@@ -47,9 +48,8 @@ pub use self::trials::{TrialFrame, Trials, Verdict, own_program};
 /// A handle to a core `P` and its application `A`, running with a log on disk and TCP. Cheap to
 /// clone.
 ///
-/// The node has threads of its own, so its futures work on any runtime. Dropping the last clone
-/// stops it, and blocks until its port and its directory are free. [`stop`](Self::stop) does not
-/// block. A [part](Self::on) runs until it or its host is stopped.
+/// The node has threads of its own, so its futures work on any runtime. It runs until it or its
+/// host is stopped. After [`start`](Self::start), dropping the last clone stops it too.
 ///
 /// # Invariants
 ///
@@ -182,7 +182,8 @@ impl<P, A> Running<P, A> {
         &self.shared.node.environment
     }
 
-    /// Stops the node for all clones, and waits until its port and its directory are free.
+    /// Stops the node for all clones, and waits until its directory is free. After `start`, this
+    /// also frees the port.
     pub async fn stop(&self) {
         // Refuse new requests first. The driver gives commands priority, so under load it might
         // never notice the closed transport.
@@ -197,7 +198,11 @@ impl<P, A> Running<P, A> {
     ///
     /// [`StopError`] if it has failed.
     pub async fn stopped(&self) -> Result<(), StopError> {
-        self.shared.node.ending.clone().await
+        let outcome = self.shared.node.ending.clone().await;
+        if let Some(host) = &self.host {
+            host.stopped_if_private().await;
+        }
+        outcome
     }
 
     /// See [`Environment::impairment`].

@@ -5,11 +5,14 @@
 //!
 //! ```text
 //! builder, config, start    configure, start and stop a host
+//! private, dropped          run a host for one handle; wait for one that was dropped
+//! founding, init, migration give a host the identity of its cluster
 //! preamble, router, dial    route each connection to the part that it names
 //! part, opening, part_file  open a part, and give its handle access to the host
 //! catalog, survey           keep the list of parts and hosts, and exchange it with the peers
 //! bootstrap, reconcile      decide when a part with an empty directory may start
-//! main_part, custom         follow a part that decides the hosts; run the application's own cores
+//! disks, root, stopped      find and lock the directories
+//! custom                    run the application's own cores
 //! claims                    detect the rollback of a part that has no peers
 //! tunnel, storages          run on the application's HTTP port, or on its own storage
 //! admin, status, metrics    answer operators and monitoring
@@ -28,13 +31,17 @@ mod conformance;
 mod context;
 mod custom;
 mod dial;
+mod disks;
+mod dropped;
+mod founding;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
 #[cfg(feature = "http")]
 mod http;
-mod main_part;
+mod init;
 mod members;
 mod metrics;
+mod migration;
 #[cfg(feature = "http")]
 mod monitoring;
 mod opening;
@@ -42,6 +49,7 @@ mod operations;
 mod part;
 mod part_file;
 mod preamble;
+mod private;
 mod reconcile;
 mod rejoin;
 mod restore;
@@ -51,6 +59,7 @@ pub(crate) mod security;
 pub(crate) mod settings;
 mod start;
 mod status;
+mod stopped;
 mod storages;
 mod survey;
 mod tunnel;
@@ -80,23 +89,26 @@ pub use self::admin::{AdminClient, AdminError, Selection};
 pub(crate) use self::backup::CHUNK_BYTES;
 pub use self::backup::{BackupInfo, Capture, is_backup, verify_backup};
 pub use self::builder::HostBuilder;
-pub use self::config::{HostConfig, PartConfig};
+pub use self::config::{Config, Founding, PartConfig, Tuning};
 pub use self::custom::{CustomPart, Operable};
 pub use self::dial::client_runtime;
 #[cfg(feature = "http")]
-pub(crate) use self::http::{HttpPort, Page, Pages};
-pub use self::main_part::Roster;
+pub(crate) use self::http::HttpPort;
+pub use self::init::Init;
 pub(crate) use self::metrics::counter;
 pub use self::metrics::gauge;
 #[cfg(feature = "http")]
 pub use self::monitoring::MonitoringService;
 pub use self::opening::Opening;
-pub use self::operations::{Kind, MemberChange, Members, Operations};
+pub use self::operations::{Kind, MemberChange, Members, Operations, Roster};
 pub use self::part::Part;
+pub(crate) use self::part::{REFUSED, WeakPart};
 pub use self::restore::Recovery;
+pub(crate) use self::router::NO_ADDRESS;
 pub use self::security::{Access, Right, Security};
 pub use self::settings::{Reader, Value};
 pub use self::status::{HostStatus, PartStatus};
+pub(crate) use self::stopped::StoppedHost;
 pub use self::tunnel::check_address;
 #[cfg(feature = "grpc")]
 pub use self::tunnel::grpc::GrpcService;
@@ -109,7 +121,14 @@ pub use self::tunnel::websocket::HttpService;
 /// Each handle has a function `on(&host, name)`. The host runs until [`stop`](Self::stop), or until
 /// it and the handles of all its parts are dropped.
 ///
-/// # Bootstrap
+/// # Founding
+///
+/// A cluster gets a random identity when [`init`](Self::init) founds it, and peers check that
+/// before any message of a part. An empty host never founds a cluster. It joins the cluster of one
+/// of its peers as soon as that lists it, and otherwise waits, live but not ready. The exception is
+/// a cluster on one machine: see [`Config::new`].
+///
+/// # New and lost parts
 ///
 /// An empty directory may be new, but it may also be a disk that failed to mount. A part with an
 /// empty directory is therefore *held*: it has no connections, and its requests wait. Meanwhile the
@@ -123,22 +142,22 @@ pub use self::tunnel::websocket::HttpService;
 ///
 /// The answers come from the list of all parts that have ever run, which every host stores. A host
 /// with an empty directory must copy this list from a peer before its answer counts.
-/// [`HostConfig::bootstrap`] creates the first list. A [main part](HostConfig::main_part)
-/// bootstraps by its own rules instead.
 ///
 /// # Invariants
 ///
-/// - A part gets only connections that its peer has opened for the same name.
+/// - A part gets only connections that its peer has opened for the same name, in the same
+///   cluster.
 /// - The host never lets a part that a reachable host has known bootstrap again, unless an operator
 ///   says so.
-/// - A held part has acknowledged nothing.
-/// - A handle keeps the same files in its directory whether or not it runs on a host.
+/// - A held part has acknowledged nothing, apart from the local writes of a new CRDT.
 #[derive(Clone)]
 pub struct Host {
     shared: Arc<Shared>,
     /// The host stops when this channel is closed or dropped.
     alive: Arc<UnboundedSender<()>>,
     ended: Ended,
+    /// Whether the host was started for a single handle, and ends with it.
+    is_private: bool,
 }
 
 /// Ready once the port and the directory of a host are free.
@@ -183,18 +202,18 @@ impl Host {
     /// Opens the port and the directory. Works under any executor, because all hosts of a process
     /// share up to four threads of their own.
     ///
-    /// A host with an empty directory asks its peers for the list of parts, for at most a second.
-    /// It starts without their answers too.
+    /// The host first asks its peers about the cluster, for at most a second. It starts without
+    /// their answers too.
     ///
     /// # Errors
     ///
     /// See [`StartError`].
-    pub async fn start(config: HostConfig) -> Result<Self, StartError> {
+    pub async fn start(config: Config) -> Result<Self, StartError> {
         Self::builder(config).start().await
     }
 
     /// Prepares a host with another runtime, transport or storage.
-    pub fn builder(config: HostConfig) -> HostBuilder {
+    pub fn builder(config: Config) -> HostBuilder {
         HostBuilder::new(config)
     }
 
@@ -218,9 +237,7 @@ impl Host {
 
         let [first, second, third] = [1, 2, 3].map(|node: u64| {
             let data = directory.as_ref().join(node.to_string());
-            let bootstrap = !data.join(catalog::FILE).exists();
-            let config = HostConfig::new(NodeId(node), data, peers.clone());
-            Self::start(HostConfig { bootstrap, ..config })
+            Self::start(Config::new(NodeId(node), data, peers.clone()))
         });
         Ok(try_join3(first, second, third).await?.into())
     }
@@ -231,6 +248,17 @@ impl Host {
         self.shared.context.config.node
     }
 
+    #[cfg_attr(not(feature = "replication"), expect(dead_code, reason = "it has no other user"))]
+    pub(crate) fn hosts(&self) -> BTreeSet<NodeId> {
+        self.shared.context.hosts()
+    }
+
+    /// Returns the path of the part `name`, unless it is on a disk of the user.
+    #[cfg_attr(not(feature = "replication"), expect(dead_code, reason = "it has no other user"))]
+    pub(crate) fn path_of(&self, name: &str) -> Option<std::path::PathBuf> {
+        self.shared.context.disks.path_of(name)
+    }
+
     /// Checks all parts, and returns their state. Takes about a second if one is not ready, and
     /// 5 s if one hangs.
     pub async fn status(&self) -> HostStatus {
@@ -238,7 +266,7 @@ impl Host {
     }
 
     /// Returns the metrics of all parts in the text format of Prometheus, which
-    /// `docs/monitoring.md` lists. They have the label `part`, except in main and custom parts.
+    /// `docs/monitoring.md` lists. They have the label `part`, except in custom parts.
     #[doc(alias = "prometheus")]
     pub async fn metrics(&self) -> String {
         self.shared.metrics().await

@@ -3,6 +3,7 @@
 
 mod backup;
 mod disk;
+mod driven;
 mod remote;
 
 use std::fmt;
@@ -12,6 +13,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
@@ -23,13 +25,13 @@ use quorate_transport::Application as _;
 
 use crate::codec;
 use crate::engine::admin::backup::verify_backup;
-use crate::engine::config::Config;
 use crate::engine::error::{ReadError, StartError, StopError, WriteError};
 use crate::engine::node::RequestKey;
 use crate::engine::node::dispatcher::{Dispatcher, Progress};
 use crate::engine::protocol::calls;
 use crate::engine::protocol::entry::{Entry, Member};
 use crate::engine::protocol::identity::Credentials;
+use crate::engine::protocol::keys::KeyLimits;
 use crate::engine::protocol::relay::{Content, Setup};
 use crate::engine::state::follow::Followers;
 use crate::engine::state::keeper::{Kept, in_memory};
@@ -41,8 +43,10 @@ use crate::engine::state::{Caller, Task, View};
 
 pub use backup::restore;
 pub use disk::OpenStore;
+pub use driven::{answer, client_config, drive};
 pub use remote::{RemoteCall, RemoteClient, RemoteReply, RunningCall};
 
+pub use crate::engine::config::NodeConfig;
 pub use crate::engine::protocol::directory_numbers::DirectoryNumbers;
 pub use crate::engine::protocol::identity::Identity;
 pub use crate::engine::protocol::relay::{
@@ -98,7 +102,7 @@ pub struct Options {
 ///
 /// See [`StartError`].
 pub fn start(
-    config: &Config,
+    config: &NodeConfig,
     options: Options,
     seed: u64,
     records: impl Iterator<Item = Result<Record, StorageError>>,
@@ -107,7 +111,7 @@ pub fn start(
     Relay::start(setup(config, options, seed), records, || now)
 }
 
-fn setup(config: &Config, options: Options, seed: u64) -> Setup {
+fn setup(config: &NodeConfig, options: Options, seed: u64) -> Setup {
     let mut random = SplitMix64::new(seed);
     Setup {
         config: config.clone(),
@@ -140,16 +144,16 @@ impl<S: Machine> Application<S> {
         Written { answer: self.call(relay, now, request, Caller::Write), answer_type: PhantomData }
     }
 
-    /// Writes a command of a client that may repeat it.
+    /// Writes a command with an idempotency key.
     pub fn write_once(
         &mut self,
         relay: &mut Relay,
         now: Instant,
-        RequestKey { client, number }: RequestKey,
+        key: impl Into<RequestKey>,
         command: &S::Command,
     ) -> Written<S::Answer> {
-        let command = self.encode(command);
-        let request = relay.write_once(now, client, number, command);
+        let content = Content::Keyed(key.into().claim(command), self.encode(command));
+        let request = relay.write(now, content);
         Written { answer: self.call(relay, now, request, Caller::Write), answer_type: PhantomData }
     }
 
@@ -197,6 +201,18 @@ impl<S: Machine> Application<S> {
         count: NonZeroU32,
     ) -> Receiver<Result<(), WriteError>> {
         let request = relay.write(now, Content::MaxClients(count));
+        self.call(relay, now, request, Caller::Change)
+    }
+
+    /// Sets the limits of idempotency keys, as `Node::set_key_limits` does.
+    pub fn set_key_limits(
+        &mut self,
+        relay: &mut Relay,
+        now: Instant,
+        retention: Duration,
+        max_bytes: u64,
+    ) -> Receiver<Result<(), WriteError>> {
+        let request = relay.write(now, Content::KeyLimits(KeyLimits::new(retention, max_bytes)));
         self.call(relay, now, request, Caller::Change)
     }
 

@@ -50,9 +50,9 @@ async fn a_backup_under_load_restores_every_acknowledged_write() {
 
     let file = || File::open(site.path("backup")).expect("the backup is there");
     assert_eq!(verify_backup(file()).ok(), Some(info));
-    restore(&site.joiner(2, &[1, 2, 3]), file()).expect("the directory is empty");
-    let first = site.serve(site.joiner(2, &[1, 2, 3])).await;
-    let second = site.serve(site.joiner(3, &[1, 2, 3])).await;
+    restore(&site.config_among(2, &[1, 2, 3]), file()).expect("the directory is empty");
+    let first = site.serve(site.config_among(2, &[1, 2, 3])).await;
+    let second = site.serve(site.config_among(3, &[1, 2, 3])).await;
     ends(first.add(NodeId(3), site.address(3))).await.expect("both nodes run");
     let restored = second.read(|words| words.0.clone()).await.expect("there is a leader");
     assert!(restored.len() >= acknowledged && all.starts_with(&restored));
@@ -127,7 +127,7 @@ async fn a_node_does_not_start_from_an_unfinished_restore() {
     let site = Site::new();
     let config = site.config_among(1, &[1]);
     // The restore cannot remove this note, because it is a directory.
-    let note = config.data.join("SKIP");
+    let note = config.data.join("main/SKIP");
     fs::create_dir_all(&note).expect("there is room");
     let failed = restore(&config, &backup_of(&site, &[]).await[..]);
     assert!(matches!(failed, Err(BackupError::Unfinished { .. })), "{failed:?}");

@@ -3,7 +3,7 @@
 use quorate::quorate_consensus::raft::Record;
 use quorate::quorate_core::{Output, Protocol as _, Storage as _};
 use quorate::simulated::{Limits, Options, Relay};
-use quorate::{Config, NodeId, Reason, StopError, recover_alone};
+use quorate::{NodeId, Reason, StopError, recover_alone};
 use quorate_raft_store::RaftStore;
 
 use crate::conformance::store;
@@ -224,7 +224,8 @@ async fn a_snapshot_from_before_a_recovery_never_changes_a_stored_identity() {
 async fn recovered(records: Vec<Record>) -> Vec<Record> {
     let data = tempfile::tempdir().expect("there is a place");
     store(data.path(), records).await;
-    recover_alone(&Config::new(NodeId(1), data.path(), [(NodeId(1), "")])).expect("it has data");
+    recover_alone(&quorate::Config::new(NodeId(1), data.path(), [(NodeId(1), "db-1:7100")]))
+        .expect("it has data");
     let opened = RaftStore::open(data.path(), quorate_wal::Config::default());
     opened.expect("it is closed").0.replay().collect::<Result<_, _>>().expect("it is whole")
 }

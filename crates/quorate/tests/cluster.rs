@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate::{Config, Node, NodeId, StartError, StateMachine, recover_alone};
+use quorate::{Config, Node, NodeId, StartError, StateMachine, host, recover_alone};
 use quorate_harness::Ports;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -47,7 +47,7 @@ async fn one_of_three_folders_becomes_a_new_cluster() {
     assert!(nodes[1].read(|poll| poll.0["tea"]).await.is_ok());
     let mut config = config(NodeId(2), folder.path(), &peers);
     let running = recover_alone(&config).expect_err("the node is running");
-    assert!(matches!(running, StartError::Open { .. }), "{running}");
+    assert!(matches!(running, StartError::Host(host::StartError::InUse { .. })), "{running}");
     for node in &nodes {
         node.stop().await;
     }
@@ -58,14 +58,10 @@ async fn one_of_three_folders_becomes_a_new_cluster() {
     // A new machine takes the place of node 3.
     config.node = NodeId(3);
     config.data = folder.path().join("new");
-    config.founders.clear();
     let empty = recover_alone(&config).expect_err("there is nothing to recover");
     assert!(matches!(empty, StartError::NoData { .. }), "{empty}");
     // It may be restarted before it is added.
     let other = Node::<Poll>::start(config.clone()).await.expect("the port is free");
-    while !other.status().await.expect("the node runs").waits_for.is_empty() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
     tokio::time::sleep(Duration::from_millis(500)).await;
     other.stop().await;
     let other = Node::<Poll>::start(config.clone()).await.expect("the port is free");
@@ -90,8 +86,7 @@ async fn a_folder_that_was_never_filled_is_not_recovered() {
 #[tokio::test]
 async fn abandoned_changes_of_members_leave_room_for_other_requests() {
     let (folder, _ports, peers) = place(2);
-    let mut config = config(NodeId(1), folder.path(), &peers);
-    config.founders.remove(&NodeId(2));
+    let mut config = config(NodeId(1), folder.path(), &peers[..1]);
     config.max_requests = 1;
     let node = Node::<Poll>::start(config).await.expect("the port is free");
     assert_eq!(node.write("tea".to_owned()).await, Ok(1));

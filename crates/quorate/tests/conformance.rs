@@ -4,6 +4,7 @@
 //! Each file has a record in each line, as `quorate_consensus::raft::Record` encodes it: the start
 //! of a cluster of one node, two commands, a removed member, and the snapshots after them.
 //! `records_1` has version 1 of the formats, with a computed identity, and `records_2` version 2.
+//! `records_3` has the second command with an idempotency key, and the stamps of the clock.
 //! `remote_2` has a batch of a remote client and a read replica, and `backup_1` its backup.
 
 use std::fs;
@@ -31,7 +32,7 @@ struct Alone {
 
 impl Alone {
     fn start(records: &[Record]) -> Self {
-        let config = Config::new(NodeId(1), "", [(NodeId(1), "host-1")]);
+        let config = quorate::simulated::NodeConfig::new(NodeId(1), "", [(NodeId(1), "host-1")]);
         // Every entry is followed by a snapshot.
         let limits = Limits { min_log_bytes: 0, kept_bytes: 0, ..Limits::default() };
         let now = Instant::default();
@@ -143,7 +144,7 @@ fn hex(records: &[Record]) -> String {
 #[test]
 fn a_node_writes_the_same_records_as_before() {
     let written = hex(&written_after(&[]));
-    assert_eq!(written, hex(&read("records_2")));
+    assert_eq!(written, hex(&read("records_3")));
 }
 
 #[test]
@@ -196,6 +197,11 @@ async fn records_of_version_1_are_read() {
 #[tokio::test]
 async fn records_of_version_2_are_read() {
     are_read(read("records_2")).await;
+}
+
+#[tokio::test]
+async fn records_with_idempotency_keys_are_read() {
+    are_read(read("records_3")).await;
 }
 
 async fn are_read(records: Vec<Record>) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::{join_all, try_join_all};
 use quorate::NodeId;
 use quorate::consensus::{CompareError, Register, Version, Versioned};
-use quorate::host::{Config, RequestError, StartError};
+use quorate::host::{Config, RequestError};
 use quorate_core::Certainty as _;
 use quorate_harness::Site;
 use quorate_harness::wait_async::until;
@@ -26,9 +26,11 @@ async fn one_owner_stays_after_a_restart_and_a_lost_disk() {
     let claims = nodes.iter().zip(1..).map(|(node, id)| node.set_if_empty(id));
     let owners = try_join_all(claims).await.unwrap();
     assert_eq!(owners, [owners[0]; 3]);
-    drop(nodes);
+    join_all(nodes.iter().map(Register::stop)).await;
+
     // With another name of the protocol, existing directories would be refused.
-    let owner = std::fs::read_to_string(node_config(&site, 1, &[1]).data.join("NODE")).unwrap();
+    let owner =
+        std::fs::read_to_string(node_config(&site, 1, &[1]).data.join("main/NODE")).unwrap();
     assert_eq!(owner, "n1 register-1-2-3 default\n");
 
     site.empty(owners[0]);
@@ -78,22 +80,12 @@ fn concurrent_increments_are_all_counted() {
 }
 
 #[tokio::test]
-async fn nodes_with_other_voters_refuse_each_other_and_say_so() {
+async fn nodes_with_other_voters_found_no_cluster_and_say_so() {
     let site = Site::new();
-    let impatient = |config: Config| {
-        Register::<u64>::start_with(config, |it| it.timeout = Duration::from_millis(50))
-    };
-    let first = impatient(node_config(&site, 1, &[1, 2, 3])).await.unwrap();
-    let second = impatient(node_config(&site, 2, &[1, 2, 4])).await.unwrap();
-    let has_met = || first.status().to_string().contains("register-1-2-4");
-    until(async || has_met() || first.status().connected.contains(&NodeId(2))).await;
-    let error = first.write(7).await.unwrap_err();
-    assert!(!error.is_definite() && error.to_string().contains("register-1-2-4"), "{error}");
-    assert!(error.to_string().contains("this node has a new directory"), "{error}");
-
-    second.stop().await;
-    let refused = impatient(node_config(&site, 2, &[1, 2, 3])).await;
-    assert!(matches!(refused, Err(StartError::OtherOwner { .. })), "{refused:?}");
+    let first = Register::<u64>::start(node_config(&site, 1, &[1, 2])).await.unwrap();
+    let _second = Register::<u64>::start(node_config(&site, 2, &[1, 2, 4])).await.unwrap();
+    until(async || first.status().to_string().contains("n2 has n1, n2, n4")).await;
+    assert!(first.status().connected.is_empty());
 }
 
 #[test]
@@ -118,7 +110,7 @@ async fn long_ids_have_a_short_name() {
     let mut config = node_config(&site, 1, &[1]);
     config.peers.extend((2..5).map(|n| (NodeId(u64::MAX - n), site.address(n))));
     Register::<u64>::start(config.clone()).await.unwrap();
-    let owner = std::fs::read_to_string(config.data.join("NODE")).unwrap();
+    let owner = std::fs::read_to_string(config.data.join("main/NODE")).unwrap();
     assert_eq!(owner, "n1 register-of-voters-89876c65f6e27f8e default\n");
 }
 

@@ -8,6 +8,7 @@ mod costs;
 mod history;
 mod leases;
 mod nested;
+mod new_clusters;
 mod outages;
 mod own_leases;
 mod picture;

@@ -63,7 +63,7 @@ async fn recover_alone_accepts_the_loss_of_the_last_record_only() {
 
         if !is_last {
             assert!(refused.to_string().contains("quorate-wal repair"), "{refused}");
-            let damaged = Directory::new(&config.data).expect("it exists");
+            let damaged = Directory::new(config.data.join("main")).expect("it exists");
             config.data = site.path("repaired");
             let (copy, _) = Wal::open(&config.data, Default::default()).expect("there is room");
             assert_eq!(quorate_wal::copy(&damaged, &copy).expect("it is read").lost().count(), 1);
@@ -88,7 +88,7 @@ async fn recover_alone_continues_from_a_snapshot_whose_next_entry_is_lost() {
     quorate::restore(&config, fs::File::open(site.path("backup")).unwrap()).unwrap();
 
     let open = |path| RaftStore::open_marked(path, Default::default()).expect("there is room").0;
-    let mut records: Vec<_> = open(config.data.clone()).replay().map(Result::unwrap).collect();
+    let mut records: Vec<_> = open(config.data.join("main")).replay().map(Result::unwrap).collect();
     // The label has left with the front of the log.
     records.remove(0);
     let later = Entry { index: last.index.next().next(), term: last.term, payload: Payload::Blank };

@@ -7,11 +7,10 @@ mod counted;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate::{Client, ClientConfig, StateMachine};
+use counted::{Cluster, Costs};
+use quorate::{Client, StateMachine, simulated};
 use quorate_transport::{Tokio, rpc};
 use serde::{Deserialize, Serialize};
-
-use counted::{Cluster, Costs};
 
 #[test]
 fn a_single_write_costs_one_sync_on_each_node_and_one_round_of_messages() {
@@ -32,11 +31,11 @@ fn costs_with(callers: u32) -> Costs {
 
     let service = move |request| {
         let leader = leader.clone();
-        async move { leader.answer(request).await }
+        async move { simulated::answer(&leader, request).await }
     };
     let address = "127.0.0.1:0".parse().unwrap();
     let server = rpc::Server::with_config(Tokio, address, service, rpc::Config::default()).unwrap();
-    let client = Client::<Pairs>::new(ClientConfig::new([server.address()])).unwrap();
+    let client = Client::<Pairs>::new(simulated::client_config(server.address())).unwrap();
 
     cluster.measure(callers, async |key, value| client.write(Put { key, value }).await.unwrap())
 }

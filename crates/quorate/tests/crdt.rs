@@ -13,6 +13,15 @@ use quorate_crdt::{LwwRegister, OrSet, PnCounter, Timestamp};
 use quorate_harness::Site;
 use quorate_harness::wait_async::{ends, until};
 
+/// Lets the nodes 1 to 3 found a cluster, and stops them.
+async fn found(site: &Site) {
+    let nodes = join_all([1, 2, 3].map(|id| start(site, id, &[1, 2, 3]))).await;
+    for node in &nodes {
+        node.ready().await.unwrap();
+    }
+    join_all(nodes.iter().map(Replicated::stop)).await;
+}
+
 async fn start(site: &Site, id: u64, among: &[u64]) -> Replicated {
     Replicated::start(node_config(site, id, among)).await.unwrap()
 }
@@ -36,9 +45,11 @@ async fn writes_without_peers_meet_and_refill_an_emptied_disk() {
         add(&start(&site, id, &[1, 2, 3]).await, "cart", id).await;
     }
     for _ in 0..2 {
-        for node in &join_all([1, 2, 3].map(|id| start(&site, id, &[1, 2, 3]))).await {
+        let nodes = join_all([1, 2, 3].map(|id| start(&site, id, &[1, 2, 3]))).await;
+        for node in &nodes {
             until(async || elements::<u64>(node, "cart").await == [1, 2, 3]).await;
         }
+        join_all(nodes.iter().map(Replicated::stop)).await;
         site.empty(2);
     }
 }
@@ -46,8 +57,12 @@ async fn writes_without_peers_meet_and_refill_an_emptied_disk() {
 #[tokio::test]
 async fn a_node_is_ready_once_it_has_the_writes_of_every_member() {
     let site = Site::new();
+    found(&site).await;
+    site.empty(3);
     for id in [1, 2] {
-        add(&start(&site, id, &[1, 2, 3]).await, "cart", id).await;
+        let node = start(&site, id, &[1, 2, 3]).await;
+        add(&node, "cart", id).await;
+        node.stop().await;
     }
     let _first = start(&site, 1, &[1, 2, 3]).await;
     let empty = start(&site, 3, &[1, 2, 3]).await;
@@ -112,7 +127,7 @@ async fn the_last_writer_wins_without_a_clock_of_the_user() {
 async fn the_directory_keeps_the_name_of_its_protocol() {
     let site = Site::new();
     start(&site, 1, &[1, 2]).await.stop().await;
-    let owner = std::fs::read_to_string(node_config(&site, 1, &[1]).data.join("NODE"));
+    let owner = std::fs::read_to_string(node_config(&site, 1, &[1]).data.join("main/NODE"));
     assert_eq!(owner.unwrap(), "n1 crdt default\n");
 }
 

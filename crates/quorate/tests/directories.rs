@@ -58,13 +58,11 @@ async fn a_node_that_was_added_again_cannot_return_to_its_directory_from_before(
     let [first, second, third] = site.start_three::<Words>().await;
     third.stop().await;
     with_majority(|| first.remove(NodeId(3))).await;
-    let mut joiner = mistyped(&site);
-    joiner.founders.clear();
-    let third = start::<Words>(joiner).await;
+    let third = start::<Words>(mistyped(&site)).await;
     ends(first.add(NodeId(3), site.address(3))).await.expect("there is a leader");
     until_voter(&third).await;
     // The members store the number at their next probe.
-    while !site.path(1).join("DIRECTORIES").exists() {
+    while !site.part(1).join("DIRECTORIES").exists() {
         write(&third, "tea").await;
     }
     third.stop().await;
@@ -83,7 +81,7 @@ async fn a_corrupt_file_of_numbers_is_refused() {
     until_voter(&third).await;
     stop_all(&[first, second, third]).await;
 
-    let path = site.path(1).join("DIRECTORIES");
+    let path = site.part(1).join("DIRECTORIES");
     let whole = fs::read(&path).expect("each voter has stored the number");
     for at in 0..whole.len() {
         let mut corrupt = whole.clone();
@@ -99,33 +97,17 @@ async fn a_segment_that_cannot_be_written_is_named_at_the_start() {
     let site = Site::new();
     let config = site.config_among(1, &[1]);
     // Unlike a missing permission, a directory also stops the superuser.
-    let segment = config.data.join("00000000000000000001.wal");
+    let segment = site.part(1).join("00000000000000000001.wal");
     fs::create_dir_all(&segment).expect("there is room");
     let refused = Node::<Words>::start(config).await;
-    assert!(
-        matches!(&refused, Err(StartError::Folder { path, .. }) if *path == segment),
-        "{refused:?}"
-    );
-}
-
-#[tokio::test]
-async fn a_node_that_may_create_no_directory_starts_only_on_its_own() {
-    let site = Site::new();
-    let mut config = site.config_among(1, &[1]);
-    config.creates_directory = false;
-    let refused = Node::<Words>::start(config.clone()).await;
-    assert!(matches!(refused, Err(StartError::NoDirectory { .. })), "{refused:?}");
-    assert!(!config.data.exists());
-
-    quorate::found_alone(&config).unwrap();
-    write(&start(config).await, "tea").await;
+    assert!(format!("{refused:?}").contains(&*segment.to_string_lossy()), "{refused:?}");
 }
 
 #[tokio::test]
 async fn an_empty_owner_file_is_named_with_its_content() {
     let site = Site::new();
-    fs::create_dir(site.path(1)).unwrap();
-    fs::write(site.path(1).join("NODE"), "\n").unwrap();
+    fs::create_dir_all(site.part(1)).unwrap();
+    fs::write(site.part(1).join("NODE"), "\n").unwrap();
     let refused = Node::<Words>::start(site.config(1)).await;
     assert!(format!("{refused:?}").contains("it is empty: write `n1` into it"), "{refused:?}");
 }
@@ -136,7 +118,7 @@ async fn a_running_node_reports_that_its_directory_is_gone() {
     let nodes = site.start_three::<Words>().await;
     write(&nodes[0], "tea").await;
     // Deleting the log too could end the node, if it has not opened the file of its mark yet.
-    let owner = site.config(1).data.join("NODE");
+    let owner = site.part(1).join("NODE");
     fs::rename(&owner, site.path("away")).unwrap();
     let status = until(&nodes[0], |status| !status.warnings.is_empty()).await;
     assert!(status.warnings[0].contains("directory was deleted"), "{status:?}");

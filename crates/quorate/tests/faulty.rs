@@ -171,7 +171,7 @@ async fn more_requests_than_allowed_are_refused_at_once() {
     let place = Place::new();
     let mut config = place.config();
     // The other founder is never started.
-    config.founders.insert(NodeId(2));
+    config.peers.insert(NodeId(2), place.ports.addresses()[1].to_string());
     config.max_requests = 2;
     config.request_timeout = Duration::from_millis(300);
     let node = Node::<Corrected>::start(config).await.expect("the port is free");
@@ -204,19 +204,21 @@ async fn a_command_that_takes_long_stops_neither_the_leader_nor_its_log() {
     let mut config = place.config();
     // A busy machine must not cause the election that this test looks for.
     config.election_timeout = Duration::from_millis(1500)..Duration::from_millis(1600);
+    config.max_command_bytes = 2 << 20;
     let node = Node::<Slow>::start(config).await.expect("the port is free");
-    assert_eq!(node.write("1".to_owned()).await, Ok(1));
+    assert_eq!(node.read(|sum| sum.0).await, Ok(0));
     let before = node.status().await.expect("it runs").raft;
     IS_CLOSED.store(true, Ordering::Relaxed);
-    let writes = (0..30).map(|_| {
+    // The node lets 16 commands into its log before it knows their time.
+    let writes = (0..15).map(|_| {
         let node = node.clone();
-        tokio::spawn(async move { node.write("x".repeat(1_000_000)).await })
+        tokio::spawn(async move { node.write("x".repeat(2_000_000)).await })
     });
     let writes: Vec<_> = writes.collect();
     let committed = loop {
         let raft = node.status().await.expect("it runs").raft;
         let is_idle = raft.leader.is_some() && raft.commit_index == raft.last_index;
-        if is_idle && before.commit_index.0 + 30 <= raft.commit_index.0 {
+        if is_idle && before.commit_index.0 + 15 <= raft.commit_index.0 {
             break raft;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -229,9 +231,9 @@ async fn a_command_that_takes_long_stops_neither_the_leader_nor_its_log() {
     assert_eq!((after.term, after.leader), (committed.term, committed.leader));
     // The queue of the state is full. The rest stays in the log.
     let delivered = after.last_delivered.0 - before.last_delivered.0;
-    assert!((10..25).contains(&delivered), "{delivered} of {committed:?}");
+    assert!((5..13).contains(&delivered), "{delivered} of {committed:?}");
     let sums = join_all(writes).await.into_iter().map(|it| it.expect("no write panics"));
-    assert_eq!(sums.filter_map(Result::ok).max(), Some(30_000_001));
+    assert_eq!(sums.filter_map(Result::ok).max(), Some(30_000_000));
 }
 
 /// The folder and the address of a node.
@@ -249,7 +251,7 @@ impl Place {
     fn config(&self) -> Config {
         let peers = (1..).map(NodeId).zip(self.ports.addresses());
         let mut config = Config::new(NodeId(1), self.folder.path().join(Path::new("data")), peers);
-        config.founders.remove(&NodeId(2));
+        config.peers.remove(&NodeId(2));
         config.election_timeout = Duration::from_millis(200)..Duration::from_millis(400);
         config.heartbeat_interval = Duration::from_millis(50);
         config.request_timeout = Duration::from_secs(60);

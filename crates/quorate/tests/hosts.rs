@@ -18,7 +18,8 @@ pub(crate) fn simulate<const N: usize>(story: impl AsyncFnOnce(&World, [Host; N]
     let ids = (1..).map(NodeId).take(N).collect();
     let world = World { time, network, ids, disks: Arc::default() };
 
-    let hosts = world.time.run(join_all(world.ids.iter().map(|id| world.start(*id, true))));
+    let hosts = world.time.run(join_all(world.ids.iter().map(|id| world.start(*id))));
+    world.time.run(hosts[0].init()).expect("all hosts run");
     let hosts = hosts.try_into().expect("each id has a host");
     let story = pin!(story(&world, hosts));
     if let Either::Right(_) = world.time.run(select(story, pin!(world.sleep(PATIENCE)))) {
@@ -48,7 +49,7 @@ impl World {
     /// Stops `host`, and starts it again without parts.
     pub(crate) async fn restart(&self, host: Host) -> Host {
         host.stop().await;
-        self.start(host.node(), false).await
+        self.start(host.node()).await
     }
 
     pub(crate) async fn until(&self, mut holds: impl AsyncFnMut() -> bool) {
@@ -61,10 +62,9 @@ impl World {
         self.time.timer().sleep_until(self.time.now() + duration).await;
     }
 
-    async fn start(&self, id: NodeId, is_first_start: bool) -> Host {
+    async fn start(&self, id: NodeId) -> Host {
         let peers = self.ids.iter().map(|peer| (*peer, format!("10.0.0.{}:7100", peer.0)));
-        let mut config = HostConfig::new(id, "data", peers);
-        config.bootstrap = is_first_start;
+        let config = HostConfig::new(id, "data", peers);
 
         let disks = Arc::clone(&self.disks);
         let open = move |part: &str| Ok(disks.lock().entry((id, part.into())).or_default().clone());

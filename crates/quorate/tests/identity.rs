@@ -4,8 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use quorate::{
-    Config, Node, NodeId, ReadError, Reason, StartError, StopError, WriteError, found_alone,
-    recover_alone,
+    Node, NodeId, ReadError, Reason, StartError, StopError, WriteError, host, recover_alone,
 };
 
 use crate::site::{
@@ -16,23 +15,17 @@ use crate::site::{
 #[tokio::test]
 async fn a_sole_founder_that_lost_its_disk_is_filled_by_the_others() {
     let site = Site::new();
-    // The members must call the founder within its election timeout.
-    let patient = |mut config: Config| {
-        config.election_timeout = Duration::from_secs(2)..Duration::from_secs(3);
-        config
-    };
-    let founder = patient(site.config_among(1, &[1]));
-    let first = start::<Words>(founder.clone()).await;
+    let first = start::<Words>(site.config_among(1, &[1])).await;
     let mut others = Vec::new();
     for id in [2, 3] {
-        others.push(start::<Words>(patient(site.joiner(id, &[1, id]))).await);
+        others.push(start::<Words>(site.config_among(id, &[1, id])).await);
         ends(first.add(NodeId(id), site.address(id))).await.expect("the node runs");
     }
     write(&first, "one").await;
     first.stop().await;
     site.empty(1);
 
-    let first = start::<Words>(founder).await;
+    let first = start::<Words>(site.config_among(1, &[1, 2])).await;
     write(&first, "two").await;
     assert_eq!(words(&first).await, "one two");
     assert_eq!(words(&others[1]).await, "one two");
@@ -51,14 +44,13 @@ async fn a_directory_of_an_earlier_cluster_is_refused_with_the_reason() {
     site.empty(3);
     let [first, second, third] = site.start_three::<Words>().await;
     write(&first, "new").await;
-    let identity = until_voter(&second).await.identity.expect("it is a member");
     first.stop().await;
 
     let mut config = site.config(1);
     config.data = site.path("copy");
     config.request_timeout = Duration::from_secs(1);
     let old = start::<Words>(config).await;
-    let status = until_problem(&old, 2, |it| *it == Reason::OtherCluster { identity }).await;
+    let status = until_problem(&old, 2, |it| matches!(it, Reason::OtherCluster { .. })).await;
     assert!(status.peer_problems[0].to_string().contains("belongs to another cluster"));
     until_problem(&third, 1, |it| matches!(it, Reason::OtherCluster { .. })).await;
     assert_eq!(old.write("stray".to_owned()).await, Err(WriteError::NoLeader));
@@ -75,7 +67,7 @@ async fn another_cluster_that_lists_our_address_is_not_noticed() {
         let mut config = site.config(id);
         config.data = site.path(format!("their-{id}"));
         config.peers.extend([(NodeId(1), site.address(4)), (NodeId(2), site.address(5))]);
-        config.cluster = Some(9);
+        config.cluster = "theirs".to_owned();
         config
     };
     let mut others: Vec<Node<Words>> = Vec::new();
@@ -88,7 +80,8 @@ async fn another_cluster_that_lists_our_address_is_not_noticed() {
     others.pop().expect("there are three").stop().await;
 
     let nodes = site.start_three::<Words>().await;
-    until_problem(&nodes[2], 1, |it| matches!(it, Reason::OtherCluster { .. })).await;
+    until_voter(&nodes[2]).await;
+    until_problem(&others[0], 3, |it| matches!(it, Reason::OtherCluster { .. })).await;
     write(&others[0], "theirs").await;
     write(&nodes[2], "ours").await;
     assert_eq!(words(&nodes[2]).await, "ours");
@@ -100,21 +93,18 @@ async fn an_empty_stranger_cannot_take_the_id_of_a_member() {
     let site = Site::new();
     let nodes = site.start_three::<Words>().await;
     write(&nodes[0], "ours").await;
-    for name in [None, Some(9)] {
+    for name in ["default", "other"] {
         let mut config = site.config(1);
-        config.data = site.path(format!("stranger-{name:?}"));
+        config.data = site.path(format!("stranger-{name}"));
         config.peers.insert(NodeId(1), site.address(4));
-        config.cluster = name;
+        config.cluster = name.to_owned();
         config.request_timeout = Duration::from_secs(1);
         let stranger = start::<Words>(config).await;
-        let is_refused = |it: &_| matches!(it, Reason::NotAdded { .. } | Reason::OtherName { .. });
-        until_problem(&stranger, 2, is_refused).await;
+        let causes = ["has not called it", "belongs to another cluster"];
+        until(&stranger, |status| causes.iter().any(|it| status.to_string().contains(it))).await;
         assert_eq!(stranger.write("theirs".to_owned()).await, Err(WriteError::NoLeader));
         assert_eq!(words(&nodes[0]).await, "ours");
     }
-    // The members refuse such calls themselves, and do not rely on the stranger to hang up.
-    let _stranger = start::<Words>(site.joiner(4, &[2, 4])).await;
-    until_problem(&nodes[1], 4, |it| *it == Reason::EmptyCaller).await;
 }
 
 #[tokio::test]
@@ -122,10 +112,11 @@ async fn the_status_does_not_advise_adding_a_node_that_was_just_added() {
     let site = Site::new();
     let nodes = site.start_three::<Words>().await;
     write(&nodes[0], "ours").await;
-    let _fourth = start::<Words>(site.joiner(4, &[2, 4])).await;
-    until_problem(&nodes[1], 4, |it| *it == Reason::EmptyCaller).await;
+    let fourth = start::<Words>(site.config_among(4, &[2, 4])).await;
+    until(&fourth, |status| status.to_string().contains("add n4 to that cluster")).await;
 
     nodes[1].add(NodeId(4), site.address(4)).await.expect("the node is added");
+    assert_eq!(until_voter(&fourth).await.warnings, [""; 0]);
     let problems = nodes[1].status().await.expect("the node runs").peer_problems;
     let of_fourth = problems.into_iter().filter(|problem| problem.node == NodeId(4));
     // After a stall the node may count as silent, and then has both problems.
@@ -165,8 +156,8 @@ async fn a_node_rejoins_after_all_its_peers_were_replaced() {
     let site = Site::new();
     let [first, second, third] = site.start_three::<Words>().await;
     third.stop().await;
-    let fourth = start::<Words>(site.joiner(4, &[1, 4])).await;
-    let fifth = start::<Words>(site.joiner(5, &[1, 5])).await;
+    let fourth = start::<Words>(site.config_among(4, &[1, 4])).await;
+    let fifth = start::<Words>(site.config_among(5, &[1, 5])).await;
     for id in [4, 5] {
         ends(first.add(NodeId(id), site.address(id))).await.expect("the node runs");
     }
@@ -176,8 +167,8 @@ async fn a_node_rejoins_after_all_its_peers_were_replaced() {
     }
     // Only their logs have the address of the third node.
     stop_all(&[fourth, fifth]).await;
-    let fourth = start::<Words>(site.joiner(4, &[4])).await;
-    let _fifth = start::<Words>(site.joiner(5, &[5])).await;
+    let fourth = start::<Words>(site.config_among(4, &[4])).await;
+    let _fifth = start::<Words>(site.config_among(5, &[5])).await;
     write(&fourth, "meanwhile").await;
     assert_eq!(words(&site.start(3).await).await, "meanwhile");
 }
@@ -212,61 +203,29 @@ async fn founders_may_spell_addresses_differently() {
 #[tokio::test]
 async fn a_founder_names_each_peer_that_it_waits_for_with_the_reason() {
     let site = Site::new();
-    let all = [1, 2, 3, 4, 5];
+    let all = [1, 2, 3, 4];
     let mut config = site.config_among(1, &all);
-    config.cluster = Some(7);
-    config.peers.insert(NodeId(5), site.address(2));
+    config.peers.insert(NodeId(4), site.address(5));
     let first = start::<Words>(config).await;
-    let mut other_founders = site.config_among(2, &[1, 2]);
-    other_founders.cluster = Some(7);
     let mut other_name = site.config_among(3, &all);
-    other_name.cluster = Some(8);
-    let _others = [start::<Words>(other_founders).await, start(other_name).await];
+    other_name.cluster = "other".to_owned();
+    let _others = [start::<Words>(other_name).await, start(site.config_among(5, &[1, 5])).await];
 
-    let founders = [NodeId(1), NodeId(2)].into();
-    let other_founders = Reason::OtherFounders { founders };
-    until_problem(&first, 2, |it| *it == other_founders).await;
-    until_problem(&first, 3, |it| *it == Reason::OtherName { name: Some(8) }).await;
-    until_problem(&first, 4, |it| it.to_string().contains(&site.address(4))).await;
-    let status = until_problem(&first, 5, |it| it.to_string().contains("n2 listens")).await;
-    assert_eq!(status.waits_for, [2, 3, 4, 5].map(NodeId));
+    until_problem(&first, 2, |it| it.to_string().contains(&site.address(2))).await;
+    until_problem(&first, 3, |it| it.to_string().contains("the cluster `other`")).await;
+    let status = until_problem(&first, 4, |it| it.to_string().contains("n5 answers")).await;
+    assert_eq!(status.waits_for, [2, 3, 4].map(NodeId));
     assert_eq!(status.identity, None);
-    assert!(status.warnings[0].contains("n2 and n5 have the same address"), "{status:?}");
 }
 
 #[tokio::test]
-async fn found_alone_bootstraps_nodes_without_founders_once() {
-    let site = Site::new();
-    let config = |id| site.joiner(id, &[1, 2]);
-    let second = start::<Words>(config(2)).await;
-    found_alone(&config(1)).expect("the directory is empty");
-    assert!(matches!(found_alone(&config(1)), Err(StartError::NotEmpty { .. })));
-    let first = start::<Words>(config(1)).await;
-    assert!(matches!(found_alone(&config(1)), Err(StartError::Open { .. })));
-    write(&first, "one").await;
-    ends(first.add(NodeId(2), site.address(2))).await.expect("the node runs");
-    assert_eq!(words(&second).await, "one");
-    until(&first, |status| status.peer_problems.is_empty()).await;
-
-    // Without the operator, empty nodes found nothing.
-    stop_all(&[first, second]).await;
-    site.empty(1);
-    site.empty(2);
-    let nodes = [start::<Words>(config(1)).await, start(config(2)).await];
-    assert_eq!(until_problem(&nodes[0], 2, |it| *it == Reason::Empty).await.identity, None);
-}
-
-#[tokio::test]
-async fn a_node_with_a_name_refuses_a_directory_with_another_one() {
+async fn a_node_refuses_a_directory_with_another_cluster_name() {
     let site = Site::new();
     let mut config = site.config_among(1, &[1]);
-    config.cluster = Some(7);
-    found_alone(&config).expect("the directory is empty");
-    config.cluster = Some(8);
-    let refused = Node::<Words>::start(config.clone()).await;
-    assert!(matches!(refused, Err(StartError::OtherCluster { cluster: 8, found: 7 })));
-    config.cluster = None;
-    write(&start(config).await, "one").await;
+    start::<Words>(config.clone()).await.stop().await;
+    config.cluster = "other".to_owned();
+    let refused = Node::<Words>::start(config).await.expect_err("the names differ");
+    assert!(matches!(refused, StartError::Host(host::StartError::OtherOwner { .. })), "{refused}");
 }
 
 #[tokio::test]

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use quorate::quorate_consensus::raft::{Record, StoredLog};
 use quorate::quorate_core::{Instant, Output, Protocol as _};
-use quorate::simulated::{Application, Delivery, DirectoryNumbers, Event, Options, Relay, start};
-use quorate::{Config, NodeId, StateMachine, StopError};
+use quorate::simulated::{
+    Application, Delivery, DirectoryNumbers, Event, NodeConfig, Options, Relay, start,
+};
+use quorate::{NodeId, StateMachine, StopError};
 
 /// A state without commands.
 #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
@@ -81,7 +83,7 @@ impl<S: StateMachine> Cluster<S> {
 
     fn boot(&mut self, id: u64, founders: &[u64], options: Options) {
         let peers = (1..=5).map(|id| (NodeId(id), format!("host-{id}")));
-        let mut config = Config::new(NodeId(id), "", peers);
+        let mut config = NodeConfig::new(NodeId(id), "", peers);
         config.founders = founders.iter().copied().map(NodeId).collect();
         config.program = self.program;
         self.starts += 1;

@@ -22,13 +22,14 @@ mod faulty;
 mod follow;
 mod hosts;
 mod identity;
+mod keys;
 mod load;
 mod lockstep;
-mod main_part;
 #[cfg(feature = "http")]
 mod monitoring;
 mod old_copies;
 mod operators;
+mod overload;
 mod parts;
 mod properties;
 mod remote;

@@ -5,7 +5,7 @@
 use std::fs;
 use std::time::Duration;
 
-use quorate::{Config, Node, NodeId, StateMachine, found_alone};
+use quorate::{Config, Node, NodeId, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -59,7 +59,6 @@ async fn peaks<R: Row>() -> [(&'static str, usize); 3] {
     let mut config = Config::new(NodeId(1), root.path().join("1"), [(NodeId(1), "127.0.0.1:0")]);
     config.request_timeout = Duration::from_secs(300);
     config.program = Some(1);
-    found_alone(&config).unwrap();
     let node = Node::<Table<R>>::start(config.clone()).await.unwrap();
     // A snapshot is due after at most 40 MiB.
     for _ in 0..82 {

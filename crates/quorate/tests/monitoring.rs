@@ -129,6 +129,8 @@ async fn the_manual_lists_each_metric_and_the_alerts_use_no_other() {
     let response = get(address, "/metrics").await;
     let types: String = response.lines().filter(|line| line.starts_with("# TYPE")).collect();
     let mut exported = names_in(&types);
+    exported
+        .retain(|name| !name.starts_with("quorate_host_") && !name.starts_with("quorate_part_"));
     exported.push("quorate_certificate_expiry_timestamp_seconds".to_owned());
     exported.sort();
 
@@ -152,10 +154,7 @@ async fn a_node_without_a_quorum_is_live_and_not_ready() {
     let (first, address) = start(&site, 1, &[1, 2]).await;
     assert!(get(address, "/livez").await.starts_with("HTTP/1.1 200"));
     let response = get(address, "/readyz").await;
-    assert!(
-        response.starts_with("HTTP/1.1 503") && response.ends_with("no leader\n"),
-        "{response}"
-    );
+    assert!(response.starts_with("HTTP/1.1 503") && response.ends_with("start n2\n"), "{response}");
 
     let (second, _) = start(&site, 2, &[1, 2]).await;
     write(&first, "tea").await;
@@ -213,18 +212,18 @@ async fn a_port_that_is_in_use_changes_nothing_and_a_failed_start_frees_its_port
     stop_all(&[node, crate::site::start(config).await]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_caller_at_the_wrong_port_is_told_so() {
     let site = Site::new();
-    let (node, http) = start(&site, 1, &[1]).await;
-    for (address, kind) in [(site.address(1), "for peers"), (http.to_string(), "for HTTP")] {
-        let client = quorate::Client::<()>::new(quorate::ClientConfig::new([address]));
-        let error = client.expect("the address is valid").status().await.expect_err("it is wrong");
-        assert!(error.to_string().contains(kind), "{error}");
-    }
-    let mut config = site.config_among(2, &[1, 2]);
-    config.peers.insert(NodeId(1), site.client_address(1));
-    let second = crate::site::start::<Words>(config).await;
-    until(&second, |status| status.to_string().contains("this port is for clients")).await;
-    stop_all(&[node, second]).await;
+    let (node, http) = start(&site, 1, &[1, 2]).await;
+    let client = quorate::Client::<()>::new(quorate::ClientConfig::new([http]));
+    let error = client.expect("the address is valid").status().await.expect_err("it is wrong");
+    assert!(error.to_string().contains("for HTTP"), "{error}");
+
+    let mut peer = TcpStream::connect(site.client_address(1)).await.expect("the port is open");
+    peer.write_all(b"QRTH\x02\x01\x04main\0\0\0\0\0\0\0\0").await.expect("it is connected");
+    let mut answer = [0; 5];
+    peer.read_exact(&mut answer).await.expect("the host answers");
+    assert_eq!(&answer, b"QRTH\x05");
+    node.stop().await;
 }

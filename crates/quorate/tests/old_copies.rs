@@ -16,7 +16,7 @@ use crate::site::{
 
 /// Starts the third node again as often as it asks for that, as a supervisor does.
 async fn supervise(site: &Site, mut node: Node<Words>) -> Node<Words> {
-    while !site.path(3).join("set-aside-1").exists() {
+    while !site.path(3).join("main/set-aside-1").exists() {
         assert!(matches!(ends(node.stopped()).await, Err(StopError::WentBack)));
         node = site.start(3).await;
     }
@@ -54,10 +54,10 @@ async fn an_old_copy_forms_no_majority_and_is_rebuilt_once_the_others_work() {
     let third = supervise(&site, third).await;
     until_voter(&third).await;
     assert_eq!(words(&third).await, "tea milk");
-    assert!(site.path(3).join("set-aside-1/00000000000000000001.wal").exists());
+    assert!(site.path(3).join("main/set-aside-1/00000000000000000001.wal").exists());
 
     until(&third, |status| status.warnings.concat().contains("set-aside-1")).await;
-    fs::remove_dir_all(site.path(3).join("set-aside-1")).unwrap();
+    fs::remove_dir_all(site.path(3).join("main/set-aside-1")).unwrap();
     until(&third, |status| !status.warnings.concat().contains("set-aside-1")).await;
     stop_all(&[first, second, third]).await;
 }
@@ -65,7 +65,8 @@ async fn an_old_copy_forms_no_majority_and_is_rebuilt_once_the_others_work() {
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_give_the_witness_of_a_fork_no_majority() {
     let site = Site::new();
-    let start_readers = || join_all([4, 5].map(|id| start::<Words>(site.joiner(id, &[1, id]))));
+    let start_readers =
+        || join_all([4, 5].map(|id| start::<Words>(site.config_among(id, &[1, id]))));
     let [first, second, third] = site.start_three::<Words>().await;
     let readers = start_readers().await;
     for id in [4, 5] {
@@ -114,7 +115,7 @@ async fn a_node_whose_log_was_deleted_can_be_backed_up_and_founds_no_cluster() {
     let node = start::<Words>(config.clone()).await;
     quorate_harness::wait_async::until(async || node.health().await.is_ready).await;
 
-    fs::remove_file(config.data.join("00000000000000000001.wal")).unwrap();
+    fs::remove_file(config.data.join("main/00000000000000000001.wal")).unwrap();
     until(&node, |status| status.warnings.concat().contains("acknowledges no writes")).await;
     assert!(node.write("milk".to_owned()).await.is_err());
     let health = node.health().await;

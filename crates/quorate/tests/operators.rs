@@ -6,17 +6,11 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use quorate::quorate_consensus::raft::ReadPolicy;
-use quorate::{
-    Node, NodeId, ReadError, RequestKey, StartError, StopError, WriteError, recover_alone,
-};
-use quorate_raft_store::RaftStore;
-use quorate_transport::{Network, TokioTimer};
+use quorate::{Node, NodeId, ReadError, RequestKey, StopError, WriteError};
 use tokio::runtime::Builder;
 
 use crate::lockstep::Cluster;
-use crate::site::{
-    Site, Words, ends, start, stop_all, until, until_problem, with_majority, words, write,
-};
+use crate::site::{Site, Words, ends, start, until, until_problem, with_majority, words, write};
 
 #[tokio::test]
 async fn dropping_the_last_clone_stops_the_node_and_a_start_can_follow() {
@@ -42,7 +36,7 @@ fn a_node_whose_runtime_has_ended_reports_an_error() {
 async fn a_removal_that_would_cost_the_majority_is_refused_unless_it_is_forced() {
     let site = Site::new();
     let [first, second, third] = site.start_three::<Words>().await;
-    drop(third);
+    third.stop().await;
     let refused = first.remove(NodeId(2)).await;
     assert_eq!(refused, Err(WriteError::NoMajority { absent: vec![NodeId(3)] }));
     write(&second, "one").await;
@@ -67,55 +61,26 @@ async fn a_failed_member_can_be_removed() {
 }
 
 #[tokio::test]
-async fn a_node_over_own_parts_is_added_recovered_and_kept_from_other_directories() {
-    let site = Site::new();
-    let network = Network::new();
-    let over = |config: quorate::Config, seed| {
-        let log = quorate_wal::Config::default();
-        let (storage, _) = RaftStore::open_marked(&config.data, log).expect("the log is closed");
-        let (wal, transport) = (storage.records().wal().clone(), network.join(config.node));
-        let started = Node::<Words>::over(config, seed, storage, transport, TokioTimer::new());
-        match started {
-            Ok((node, running)) => Ok((node, tokio::spawn(running.map(move |_| wal.close())))),
-            Err(error) => wal.close().map_or_else(|it| panic!("{it}"), |()| Err(error)),
-        }
-    };
-    let (first, first_task) = over(site.config_among(1, &[1]), 1).expect("it is empty");
-    let (second, second_task) = over(site.joiner(2, &[2]), 2).expect("it is empty");
-    write(&first, "one").await;
-    assert_eq!(ends(first.add(NodeId(2), "an address of this network")).await, Ok(()));
-    stop_all(&[first, second]).await;
-    for task in [first_task, second_task] {
-        task.await.expect("it does not panic").expect("the log closes");
-    }
-
-    let mut foreign = site.config_among(1, &[1]);
-    foreign.data = site.path(2);
-    assert!(matches!(over(foreign, 3), Err(StartError::OtherNode { .. })));
-    recover_alone(&site.joiner(2, &[2])).expect("the node has stopped");
-    let (recovered, _) = over(site.joiner(2, &[2]), 4).expect("it was recovered");
-    assert_eq!(words(&recovered).await, "one");
-}
-
-#[tokio::test]
-async fn one_call_changes_how_many_clients_all_nodes_remember() {
+async fn one_call_changes_how_many_keys_all_nodes_keep() {
     let site = Site::new();
     let nodes = site.start_three::<Words>().await;
     let once = |client| nodes[2].write_once(RequestKey { client, number: 1 }, String::new());
-    let limit = |count| nodes[0].set_max_clients(NonZeroU32::new(count).expect("it is not 0"));
-    assert_eq!(limit(4).await, Ok(()));
-    for client in 1..=6 {
+    let retention = Duration::from_hours(1);
+    assert_eq!(nodes[0].set_key_limits(retention, 512).await, Ok(()));
+    // This limit is that of remote clients.
+    assert_eq!(nodes[0].set_max_clients(NonZeroU32::MIN).await, Ok(()));
+    for client in 1..=4 {
         assert_eq!(once(client).await.map(|length| length as u128), Ok(client));
     }
-    assert_eq!(once(3).await, Ok(3), "the last four clients are remembered");
-    assert_eq!(once(1).await, Ok(7), "this client is forgotten");
+    assert_eq!(once(5).await, Err(WriteError::TooManyKeys { max_bytes: 512, retention }));
+    assert_eq!(once(1).await, Ok(1), "no key is forgotten");
 
-    assert_eq!(limit(100).await, Ok(()));
+    assert_eq!(nodes[0].set_key_limits(retention, 1 << 20).await, Ok(()));
     for client in 10..30 {
         assert!(once(client).await.is_ok());
     }
     assert_eq!(once(3).await, Ok(3));
-    assert_eq!(nodes[1].read(|words| words.0.len()).await, Ok(27));
+    assert_eq!(nodes[1].read(|words| words.0.len()).await, Ok(24));
 }
 
 #[test]
@@ -163,9 +128,9 @@ fn a_start_reads_its_log_outside_of_the_runtime_threads() {
 async fn wrong_addresses_are_named() {
     let site = Site::new();
     let mut config = site.config(1);
-    config.peers.insert(NodeId(2), "http://b:7100".to_owned());
+    config.peers.insert(NodeId(2), "b".to_owned());
     let refused = Node::<Words>::start(config).await.expect_err("no cluster can be founded");
-    assert!(matches!(refused, StartError::Address { node: NodeId(2), .. }), "{refused}");
+    assert!(refused.to_string().contains("the address of n2 is wrong"), "{refused}");
     assert!(!site.path(1).exists());
 
     let nodes = site.start_three::<Words>().await;

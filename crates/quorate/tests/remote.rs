@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
 use futures::future::join_all;
+use quorate::internal::client_runtime;
 use quorate::quorate_core::{Certainty as _, Wire as _};
-use quorate::{
-    Client, ClientConfig, ClientError, Node, Query, StartError, StateMachine, found_alone,
-};
+use quorate::{Client, ClientConfig, ClientError, Node, NodeId, Query, StartError, StateMachine};
+use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::{Tokio, rpc};
 use serde::{Deserialize, Serialize};
 
 use crate::load::Load;
-use crate::site::{Count, Site, Words, ends, start, stop_all, transfer, until, until_voter};
+use crate::site::{Count, Site, Words, ends, start, stop_all, transfer, until, until_voter, write};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_writes_share_entries_and_have_their_own_answers() {
@@ -224,7 +224,10 @@ async fn garbage_and_deep_commands_are_refused_and_counted() {
     config.client_address = Some(site.client_address(1));
     let node = start::<Documents>(config).await;
     let nested = |levels| [vec![0x91; levels], vec![0xc0]].concat();
-    let raw = rpc::Client::new(Tokio, site.client_address(1));
+    let raw = rpc::Client::new(
+        client_runtime(&AnyRuntime::new(Tokio), "main").expect("the name is valid"),
+        site.client_address(1),
+    );
     let calls = [
         raw_write(1, &nested(500)),
         raw_write(2, &nested(500_000)),
@@ -288,9 +291,14 @@ async fn without_tls_the_port_for_clients_stays_on_loopback() {
     let mut config = site.config_among(1, &[1]);
     config.client_address = Some("0.0.0.0:0".to_owned());
     let refused = Node::<Words>::start(config.clone()).await;
-    assert!(matches!(refused, Err(StartError::Exposed { .. })), "{refused:?}");
+    assert!(
+        matches!(
+            refused,
+            Err(StartError::Config(quorate::ConfigError::Invalid { key: "tls", .. }))
+        ),
+        "{refused:?}"
+    );
     assert!(!config.data.exists());
-    found_alone(&config).expect("the directory is unchanged");
     for addresses in [&[][..], &["db-1"], &["http://user:secret@db-1:7200"]] {
         let error = Client::<Words>::new(ClientConfig::new(addresses)).expect_err("it is wrong");
         assert!(!error.to_string().contains("secret"), "{error}");
@@ -308,4 +316,48 @@ async fn a_text_that_a_node_takes_for_a_variant_is_not_quoted() {
     let error = refused.expect_err("the node has another command").to_string();
     assert!(error.contains("unknown variant") && !error.contains("secret"), "{error}");
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_command_of_any_excess_size_hears_the_limit_of_the_node() {
+    let site = Site::new();
+    let node = site.serve(site.config_among(1, &[1])).await;
+    write(&node, "first").await;
+    for length in [20 << 20, 5 << 20, 2 << 20] {
+        let written = site.client::<Words>(&[1]).write("x".repeat(length)).await;
+        assert_eq!(written, Err(ClientError::TooLarge { bytes: length + 5, max: 1 << 20 }));
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_client_whose_addresses_span_two_clusters_changes_neither() {
+    let site = Site::new();
+    let mut nodes = Vec::new();
+    for id in [1, 2] {
+        let node = site.serve(site.config_among(id, &[id])).await;
+        write(&node, "own").await;
+        nodes.push(node);
+    }
+
+    // Nothing listens at the third address.
+    for reads_first in [false, true] {
+        let client = site.client::<Words>(&[1, 2, 3]);
+        if reads_first {
+            assert_eq!(client.read(Count(0)).await, Ok(1));
+        }
+        for _ in 0..2 {
+            let written = client.write("stray".to_owned()).await;
+            assert!(matches!(written, Err(ClientError::OtherCluster { .. })), "{written:?}");
+        }
+        let removed = client.remove(NodeId(5)).await;
+        assert!(matches!(removed, Err(ClientError::OtherCluster { .. })), "{removed:?}");
+    }
+
+    let mut config = site.client_config(&[1, 2, 3]);
+    config.identity = nodes[1].summary().identity;
+    let client = Client::<Words>::new(config).expect("the addresses are valid");
+    assert_eq!(client.write("named".to_owned()).await, Ok(2));
+    assert_eq!(site.client::<Words>(&[1, 3]).write("alone".to_owned()).await, Ok(2));
+    stop_all(&nodes).await;
 }

@@ -97,7 +97,7 @@ async fn the_directory_of_another_log_with_newer_roles_changes_nothing() {
     for _ in 0..10 {
         replicas[2].set_replicas([1, 2, 3].map(NodeId)).await.unwrap();
     }
-    drop(replicas);
+    join_all(replicas.iter().map(Replica::stop)).await;
 
     // Without the hold, the last replica asks the register to let it continue alone.
     let site = Site::new();
@@ -114,10 +114,10 @@ async fn the_directory_of_another_log_with_newer_roles_changes_nothing() {
     let mut config = node_config(&site, 3, &[1, 2, 3]);
     config.data = node_config(&other, 3, &[]).data;
     // Without these files, the peers take the directory for a new one, and admit it.
-    fs::remove_file(config.data.join("PEERS")).unwrap();
-    fs::remove_file(config.data.join("HISTORY")).unwrap();
+    fs::remove_file(config.data.join("main/PEERS")).unwrap();
+    fs::remove_file(config.data.join("main/HISTORY")).unwrap();
     let wrong = Replica::start_with(config, quick).await.unwrap();
-    until(async || replicas[0].status().to_string().contains("n3 has another log")).await;
+    until(async || replicas[0].status().to_string().contains("another cluster")).await;
     append(&replicas, "later".into()).await;
     assert_eq!(read(&replicas[1], index).await, "own");
     assert_eq!(wrong.status().log.role, Role::Unassigned);
@@ -160,10 +160,10 @@ async fn the_last_directory_restores_the_log_as_the_manual_says() {
     let replicas = start_three(&site).await;
     let index = append(&replicas, "a".into()).await;
     read(&replicas[2], index).await;
-    drop(replicas);
+    join_all(replicas.iter().map(Replica::stop)).await;
     site.empty(1);
     site.empty(2);
-    fs::remove_dir_all(node_config(&site, 3, &[]).data.join("roles")).unwrap();
+    fs::remove_dir_all(node_config(&site, 3, &[]).data.join("main/roles")).unwrap();
 
     let replicas = start_three(&site).await;
     until(async || replicas[2].status().to_string().contains("call `take_over`")).await;
@@ -185,7 +185,7 @@ async fn a_recovery_continues_from_the_last_directory_and_replaces_no_working_lo
     replicas.push(recover().await.unwrap());
     assert_eq!(read(&replicas[2], missed).await, "missed");
 
-    drop(replicas);
+    join_all(replicas.iter().map(Replica::stop)).await;
     site.empty(1);
     site.empty(2);
     let replicas = [start(&site, 1).await, start(&site, 2).await, recover().await.unwrap()];
@@ -223,9 +223,13 @@ async fn wrong_settings_and_directories_are_refused() {
     let invalid =
         Replica::start_with(node_config(&site, 1, &[1]), |it| it.replica.min_in_sync = 0).await;
     assert!(matches!(invalid, Err(StartError::Invalid { .. })));
-    assert!(!node_config(&site, 1, &[1]).data.exists());
-    drop(start(&site, 1).await);
-    let alone = Replica::start(node_config(&site, 1, &[1])).await;
+    assert!(!site.directory(1).join("main/NODE").exists());
+    site.empty(1);
+    let replicas = start_three(&site).await;
+    append(&replicas, "a".into()).await;
+    drop(replicas);
+    let other_founders = |options: &mut ReplicaConfig| options.founders = [NodeId(1)].into();
+    let alone = Replica::start_with(node_config(&site, 1, &[1]), other_founders).await;
     assert!(matches!(alone, Err(StartError::OtherOwner { .. })));
 }
 
@@ -239,7 +243,7 @@ async fn directories_keep_the_names_of_their_protocols() {
     let authority = |_| std::future::pending::<Result<Roles, String>>();
     Replica::start_with_authority(config(3), quick, authority).await.unwrap().stop().await;
     for (id, name) in [(1, "replica-1-2-3"), (2, "store-1-2-3"), (3, "replica-with-authority")] {
-        let owner = fs::read_to_string(config(id).data.join("NODE")).unwrap();
+        let owner = fs::read_to_string(config(id).data.join("main/NODE")).unwrap();
         assert_eq!(owner, format!("n{id} {name} default\n"));
     }
 }

@@ -22,7 +22,7 @@ async fn a_read_replica_serves_requests_and_never_votes() {
     });
     added.expect("there is a leader");
     assert!(status.membership.learners.contains(&NodeId(4)));
-    let replica = start::<Words>(site.joiner(4, &[1, 2, 3, 4])).await;
+    let replica = start::<Words>(site.config_among(4, &[1, 2, 3, 4])).await;
     write(&replica, "milk").await;
     assert_eq!(words(&replica).await, "tea milk");
 
@@ -77,8 +77,10 @@ async fn any_node_moves_the_leadership_to_a_running_voter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_passes_over_a_node_without_a_leader() {
     let site = Site::new();
-    let nodes =
-        [site.serve(site.config_among(1, &[1])).await, site.serve(site.joiner(2, &[2])).await];
+    let nodes = [
+        site.serve(site.config_among(1, &[1])).await,
+        site.serve(site.config_among(2, &[2, 3])).await,
+    ];
     write(&nodes[0], "tea").await;
     transfer_from_random_addresses(&site).await;
     stop_all(&nodes).await;

@@ -14,8 +14,9 @@ use std::time::Duration;
 
 use goldenscript::{Context, Runner};
 use quorate::quorate_core::Timer as _;
+use quorate::simulated::NodeConfig;
 use quorate::{
-    Config, Node, NodeId, ReadError, RequestKey, StateMachine, Status, StopError, WriteError,
+    Node, NodeId, ReadError, RequestKey, StateMachine, Status, StopError, WriteError, simulated,
 };
 use quorate_raft_store::RaftStore;
 use quorate_sim::{Disk, Knobs, Network, VirtualTime, check_stories};
@@ -160,7 +161,7 @@ impl Cluster {
 
     pub(crate) fn start(&mut self, id: NodeId) -> Result<(), Box<dyn Error>> {
         let peers = (1..=NODES as u64).map(|id| (NodeId(id), NodeId(id)));
-        let mut config = Config::new(id, "", peers);
+        let mut config = NodeConfig::new(id, "", peers);
         config.founders = (1..=3).map(NodeId).collect();
         config.cluster = Some(7);
         self.starts += 1;
@@ -171,7 +172,7 @@ impl Cluster {
         let timer = self.time.timer();
         let storage = Slow::new(store, Arc::clone(hangs), timer.clone());
         let endpoint = self.network.join(id);
-        let (node, running) = Node::over(config, self.starts, storage, endpoint, timer)?;
+        let (node, running) = simulated::drive(config, self.starts, storage, endpoint, timer)?;
         self.nodes.insert(id, node);
         self.running.insert(id, Box::pin(running));
         Ok(())

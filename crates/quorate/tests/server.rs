@@ -6,7 +6,9 @@ mod bootstrap;
 mod custom;
 mod directories;
 mod families;
+mod founding;
 mod full_disk;
+mod migration;
 pub(crate) mod notes;
 mod parts;
 mod peers;
@@ -16,7 +18,7 @@ mod runtimes;
 mod salvage;
 #[cfg(feature = "toml")]
 mod settings;
-mod site;
+pub(crate) mod site;
 #[cfg(feature = "tls")]
 mod tls;
 #[cfg(all(feature = "grpc", feature = "tls", feature = "websocket"))]

@@ -16,17 +16,16 @@ mod slow_links;
 
 use std::time::Duration;
 
+use cluster::{Cluster, Machines, SameStates, draw_limits};
+use hurry::hurry;
+use list::{Operation, Words};
 use quorate::quorate_core::Storage as _;
-use quorate::simulated::{self, Notes, Options, Relay};
-use quorate::{Config, Index, NodeId};
+use quorate::simulated::{self, NodeConfig, Notes, Options, Relay};
+use quorate::{Index, NodeId};
 use quorate_consensus::raft::StoredLog;
 use quorate_harness::campaign;
 use quorate_sim::check::Linearizable;
 use quorate_sim::{Boot, Family, Fault, FaultKind, Faults, Records, Refused, Suite, World};
-
-use cluster::{Cluster, Machines, SameStates, draw_limits};
-use hurry::hurry;
-use list::{Operation, Words};
 
 /// The number of seeds in a normal test run. `cargo xtask sim` runs more.
 const SEEDS: u64 = 6;
@@ -34,7 +33,7 @@ const SEEDS: u64 = 6;
 #[test]
 fn nodes_keep_their_laws() {
     suite("nodes_keep_their_laws", false)
-        .must_see(["crash", "loss", "repeat", "partition", "snapshot", "read", "check"])
+        .must_see(["crash", "loss", "repeat", "partition", "snapshot", "read", "check", "stamp"])
         .seeds(campaign::seeds(SEEDS))
         .run();
 }
@@ -145,10 +144,14 @@ struct InMemory {
 impl Machines for InMemory {
     type Storage = Records<Relay>;
 
+    fn repeats_keys(&self) -> bool {
+        true
+    }
+
     fn boot(&self, boot: &Boot<'_, Relay>) -> Result<(Relay, Records<Relay>), Refused> {
         let storage = boot.records(|records, query| StoredLog::answer_from(records, &query));
         let peers = boot.ids().iter().map(|node| (*node, node.to_string()));
-        let mut config = Config::new(boot.id(), "", peers);
+        let mut config = NodeConfig::new(boot.id(), "", peers);
         if self.are_members_changing {
             config.founders = (1..=3).map(NodeId).collect();
             config.cluster = Some(7);

@@ -116,25 +116,23 @@ impl Site {
         self.root.path().join(name.to_string())
     }
 
+    /// Returns the directory of the part that `start` opens at the node `id`.
+    pub(crate) fn part(&self, id: u64) -> PathBuf {
+        self.path(id).join("main")
+    }
+
     /// Returns the configuration of a founder among the nodes 1 to 3.
     pub(crate) fn config(&self, id: u64) -> Config {
         self.config_among(id, &[1, 2, 3])
     }
 
-    /// Returns the configuration of a node whose peers are its founders.
+    /// Returns the configuration of a node with these peers.
     pub(crate) fn config_among(&self, id: u64, peers: &[u64]) -> Config {
         let peers = peers.iter().map(|id| (NodeId(*id), self.address(*id)));
         let mut config = Config::new(NodeId(id), self.path(id), peers);
         config.election_timeout = Duration::from_millis(400)..Duration::from_millis(800);
         config.heartbeat_interval = Duration::from_millis(50);
         config.request_timeout = PATIENCE;
-        config
-    }
-
-    /// Returns the configuration of a node that waits to be added.
-    pub(crate) fn joiner(&self, id: u64, peers: &[u64]) -> Config {
-        let mut config = self.config_among(id, peers);
-        config.founders.clear();
         config
     }
 
@@ -243,11 +241,19 @@ pub(crate) async fn ends<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, future).await.expect("the future ends")
 }
 
-/// Returns the name and the content of each file in a directory.
+/// Returns the name and the content of each file below a directory.
 pub(crate) fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let entries = fs::read_dir(directory).expect("the directory is there");
     let paths = entries.map(|entry| entry.expect("it can be listed").path());
-    paths.map(|path| (path.clone(), fs::read(path).expect("it can be read"))).collect()
+    let mut found = BTreeMap::new();
+    for path in paths {
+        if path.is_dir() {
+            found.append(&mut files(&path));
+        } else {
+            found.insert(path.clone(), fs::read(path).expect("it can be read"));
+        }
+    }
+    found
 }
 
 /// Ends tests that would otherwise hang.

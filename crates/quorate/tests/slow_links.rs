@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate::quorate_core::Timer as _;
-use quorate::{Config, Node, NodeId, StateMachine, Status, StopError};
+use quorate::{Config, Node, NodeId, StateMachine, Status, StopError, simulated};
 use quorate_harness::Ports;
 use quorate_raft_store::RaftStore;
 use quorate_sim::{Bandwidth, Delay, Disk, Knobs, Network, VirtualTime};
@@ -237,7 +237,7 @@ struct VirtualCluster {
     nodes: BTreeMap<NodeId, Node<Slots>>,
     running: BTreeMap<NodeId, Running>,
     starts: u64,
-    configure: fn(&mut Config),
+    configure: fn(&mut simulated::NodeConfig),
 }
 
 type Running = Pin<Box<dyn Future<Output = Result<(), StopError>>>>;
@@ -247,7 +247,7 @@ impl VirtualCluster {
         Self::with(&Knobs::calm(), |_| {})
     }
 
-    fn with(knobs: &Knobs, configure: fn(&mut Config)) -> Self {
+    fn with(knobs: &Knobs, configure: fn(&mut simulated::NodeConfig)) -> Self {
         let time = VirtualTime::new();
         let network = Network::new(&time, IDS.len(), 1, knobs);
         let mut cluster = Self {
@@ -268,14 +268,15 @@ impl VirtualCluster {
     fn start_empty(&mut self, id: NodeId) {
         self.running.remove(&id);
         self.starts += 1;
-        let mut config = Config::new(id, "", IDS.map(|id| (id, format!("{id}:7100"))));
+        let mut config =
+            simulated::NodeConfig::new(id, "", IDS.map(|id| (id, format!("{id}:7100"))));
         (self.configure)(&mut config);
         let mut log = quorate_wal::Config::default();
         log.seed = Some(self.starts);
         let (records, _) = RecordStore::open_inline(Disk::default(), log).expect("it is empty");
         let storage = RaftStore::inline(records);
         let endpoint = self.network.join(id);
-        let started = Node::over(config, self.starts, storage, endpoint, self.time.timer());
+        let started = simulated::drive(config, self.starts, storage, endpoint, self.time.timer());
         let (node, running) = started.expect("the configuration is valid");
         self.nodes.insert(id, node);
         self.running.insert(id, Box::pin(running));

@@ -3,11 +3,12 @@
 use quorate::quorate_consensus::raft::Record;
 use quorate::quorate_core::{Output, Protocol as _};
 use quorate::simulated::{Delivery, Limits, Options};
-use quorate::{NodeId, StateMachine};
+use quorate::{Node, NodeId, StateMachine};
 use serde::{Deserialize, Serialize};
 
+use crate::hosts::simulate;
 use crate::lockstep::Cluster;
-use crate::site::Words;
+use crate::site::{Site, Words, ends, start};
 
 #[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
 struct Lines(Vec<String>);
@@ -91,4 +92,86 @@ fn a_node_with_room_notices_that_its_peers_hold_entries_back() {
     cluster.is_state_slow = false;
     cluster.run();
     assert_eq!(cluster.relay(3).status().warnings, [""; 0]);
+}
+
+/// A state that is nested as deeply as the last command says.
+#[derive(Clone, Default, Deserialize, Serialize)]
+struct Chain(Vec<Self>);
+
+impl StateMachine for Chain {
+    type Command = usize;
+    type Answer = ();
+
+    fn apply(&mut self, levels: usize) {
+        *self = (0..levels).fold(Self::default(), |inner, _| Self(vec![inner]));
+    }
+}
+
+#[tokio::test]
+async fn the_health_names_a_state_that_is_too_deep_before_a_snapshot_is_due() {
+    let site = Site::new();
+    let node: Node<Chain> = start(site.config_among(1, &[1])).await;
+    // A busy machine may finish the encoding only after the check that has begun it.
+    let until_reason = async |holds: fn(Option<&str>) -> bool| {
+        while !holds(node.health().await.reason.as_deref()) {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    };
+    assert_eq!(node.write(100).await, Ok(()));
+    ends(until_reason(|reason| reason.is_none())).await;
+    assert_eq!(node.write(17_000).await, Ok(()));
+    ends(until_reason(|reason| reason.is_some_and(|it| it.contains("deeper than 16384")))).await;
+    assert_eq!(node.write(100).await, Ok(()));
+    ends(until_reason(|reason| reason.is_none())).await;
+    node.stop().await;
+}
+
+/// A state that cannot be encoded after its first command.
+#[derive(Clone, Default, Deserialize, Serialize)]
+enum Broken {
+    #[default]
+    Empty,
+    #[serde(skip)]
+    Counted(usize),
+}
+
+impl StateMachine for Broken {
+    type Command = String;
+    type Answer = ();
+
+    fn apply(&mut self, _: String) {
+        *self = Self::Counted(if let Self::Counted(count) = self { *count + 1 } else { 1 });
+    }
+}
+
+#[test]
+fn the_first_check_of_the_health_names_a_state_that_cannot_be_saved() {
+    simulate(async |_, [host]| {
+        let node = Node::<Broken>::on(&host, "node").await.expect("the name is free");
+        assert!(node.read(|_| ()).await.is_ok());
+        assert_eq!(node.health().await.reason, None);
+        assert_eq!(node.write(String::new()).await, Ok(()));
+        let reason = node.health().await.reason.unwrap_or_default();
+        assert!(reason.starts_with("snapshots fail: the value cannot be serialized"), "{reason}");
+    });
+}
+
+#[test]
+fn a_log_that_no_snapshot_covers_is_never_cut() {
+    let limits = Limits {
+        min_log_bytes: 500,
+        kept_bytes: 0,
+        max_postponed_bytes: 2000,
+        ..Limits::default()
+    };
+    let mut cluster = Cluster::<Broken>::default();
+    cluster.start_with(1, &[1], Options { limits, ..Options::default() });
+    cluster.run();
+    for _ in 0..20 {
+        cluster.write(1, &"x".repeat(1000));
+    }
+    assert!(cluster.relay(1).status().failed_snapshots > 1);
+    cluster.restart_with(1, Options::default());
+    cluster.run();
+    assert!(matches!(cluster.state(1), Broken::Counted(20)));
 }

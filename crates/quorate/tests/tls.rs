@@ -88,7 +88,7 @@ async fn a_part_has_the_certificates_and_the_rights_of_its_host() {
     assert!(client(None, Some("words")).status().await.is_err());
 
     let error = client(Some("reader"), None).status().await.unwrap_err();
-    assert!(error.to_string().contains("must set `part`"), "{error}");
+    assert!(error.to_string().contains("runs no part `main`"), "{error}");
     host.stop().await;
 }
 

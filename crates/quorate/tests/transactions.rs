@@ -118,10 +118,13 @@ impl Resource for WithFee {
 async fn after_a_stop_a_new_program_repeats_no_commit() {
     let site = Site::new();
     for _ in 0..3 {
-        let node = start::<Account>(&site, 1).await;
+        let node = start_alone::<Account>(&site).await;
         ends(node.transact([(NodeId(1), -10)])).await.unwrap();
         node.stop().await;
-        assert_eq!(start::<WithFee>(&site, 1).await.read(|it| it.0).await, Ok(90));
+
+        let node = start_alone::<WithFee>(&site).await;
+        assert_eq!(node.read(|it| it.0).await, Ok(90));
+        node.stop().await;
         site.empty(1);
     }
 }
@@ -129,13 +132,17 @@ async fn after_a_stop_a_new_program_repeats_no_commit() {
 #[tokio::test]
 async fn after_a_crash_only_the_same_version_repeats_commits() {
     let site = Site::new();
-    start::<Account>(&site, 1).await.stop().await;
-    let node = start::<WithFee>(&site, 1).await;
+    start_alone::<Account>(&site).await.stop().await;
+    let node = start_alone::<WithFee>(&site).await;
     ends(node.transact([(NodeId(1), -10)])).await.unwrap();
-    drop(node);
+
+    // A stop writes a checkpoint, so a copy of the running node stands for a crash.
+    let crashed = Site::new();
+    quorate_harness::copy_directory(&site.directory(1), &crashed.directory(1)).unwrap();
+    let site = crashed;
     let error = Participant::<Account>::start(node_config(&site, 1, &[1])).await.unwrap_err();
     assert!(error.to_string().contains("commits of version 1"), "{error}");
-    start::<WithFee>(&site, 1).await.stop().await;
+    start_alone::<WithFee>(&site).await.stop().await;
     assert_eq!(balance(&start(&site, 1).await).await, 89);
 }
 
@@ -152,7 +159,7 @@ fn a_transaction_is_visible_everywhere_when_it_returns() {
 
 #[tokio::test]
 async fn an_operator_ends_the_transaction_of_a_lost_coordinator() {
-    let site = Site::new();
+    let site = founded_site().await;
     let coordinator = start::<Account>(&site, 1).await;
     let payer = start::<Account>(&site, 2).await;
     let stop_in_doubt = async {
@@ -174,8 +181,8 @@ async fn an_operator_ends_the_transaction_of_a_lost_coordinator() {
     let refusal = async || emptied.transact([]).await.unwrap_err().to_string();
     until(async || refusal().await.contains("n2 knows this node with another directory")).await;
     emptied.stop().await;
-    let mut config = node_config(&site, 1, &[1, 2, 3]);
-    config.accept_lost_records = true;
+    let config = node_config(&site, 1, &[1, 2, 3]);
+    Host::builder(config.clone()).recover(None, &[]).unwrap();
     let _coordinator = Participant::<Account>::start(config).await.unwrap();
     until(async || !payer.status().warnings.is_empty()).await;
     let [Event::Orphaned { id, .. }] = payer.incidents().await.unwrap()[..] else {
@@ -194,7 +201,7 @@ async fn an_operator_ends_the_transaction_of_a_lost_coordinator() {
 
 #[tokio::test]
 async fn a_rejection_outlasts_its_peer_and_ends_with_the_repair() {
-    let site = Site::new();
+    let site = founded_site().await;
     let [node, peer] = [start::<Account>(&site, 1).await, start(&site, 2).await];
     ends(node.transact([(NodeId(1), -1), (NodeId(2), 1)])).await.unwrap();
     node.stop().await;
@@ -214,6 +221,10 @@ async fn a_rejection_outlasts_its_peer_and_ends_with_the_repair() {
     peer.stop().await;
     until(async || node.status().to_string().contains("n2: cannot connect")).await;
     node.read(|_| ()).await.expect_err("the directory is still wrong");
+
+    node.stop().await;
+    let node = Participant::<Account>::start(wrong.clone()).await.unwrap();
+    node.transact([(NodeId(1), -1)]).await.expect_err("the rejection is stored");
 }
 
 #[test]
@@ -286,17 +297,17 @@ fn an_abort_names_a_participant_whose_vote_is_missing() {
 
 #[tokio::test]
 async fn a_coordinator_that_has_lost_records_presumes_no_abort() {
-    let site = Site::new();
+    let site = founded_site().await;
     let coordinator = start::<Account>(&site, 1).await;
     let payer = start::<Account>(&site, 2).await;
     tokio::select! {
         _ = coordinator.transact([(NodeId(2), -80), (NodeId(3), 80)]) => panic!("n3 is down"),
         () = until(async || payer.in_doubt().await.unwrap().len() == 1) => coordinator.stop().await,
     }
-    let mut config = node_config(&site, 1, &[1, 2, 3]);
+    let config = node_config(&site, 1, &[1, 2, 3]);
     // The log leaves this file when it cuts a corrupt tail.
-    std::fs::write(config.data.join("DOUBT"), "").unwrap();
-    config.accept_lost_records = true;
+    std::fs::write(config.data.join("main/DOUBT"), "").unwrap();
+    Host::builder(config.clone()).recover(None, &[]).unwrap();
     let _coordinator = Participant::<Account>::start(config).await.unwrap();
     until(async || !payer.incidents().await.unwrap().is_empty()).await;
     assert_eq!(payer.in_doubt().await.unwrap().len(), 1);
@@ -305,13 +316,13 @@ async fn a_coordinator_that_has_lost_records_presumes_no_abort() {
 #[tokio::test]
 async fn a_later_snapshot_makes_up_for_a_corrupt_record() {
     let site = Site::new();
-    let mut config = node_config(&site, 1, &[1]);
+    let config = node_config(&site, 1, &[1]);
     let node = Participant::<Texts>::start(config.clone()).await.unwrap();
     for text in ["first", "second"] {
         node.transact([(NodeId(1), text.to_owned())]).await.unwrap();
     }
     node.stop().await;
-    let path = config.data.join("00000000000000000001.wal");
+    let path = config.data.join("main/00000000000000000001.wal");
     let mut log = std::fs::read(&path).unwrap();
     let at = log.windows(5).position(|bytes| bytes == b"first").unwrap();
     log[at] ^= 1;
@@ -320,7 +331,9 @@ async fn a_later_snapshot_makes_up_for_a_corrupt_record() {
     let refused = Participant::<Texts>::start(config.clone()).await;
     assert!(matches!(refused, Err(StartError::Damaged { .. })), "{refused:?}");
     for consents in [true, false] {
-        config.accept_lost_records = consents;
+        if consents {
+            Host::builder(config.clone()).recover(None, &[]).unwrap();
+        }
         let node = Participant::<Texts>::start(config.clone()).await.unwrap();
         node.transact([(NodeId(1), "third".to_owned())]).await.unwrap();
         assert_eq!(node.read(|it| (it.0["first"], it.0["second"])).await, Ok((1, 1)));
@@ -427,7 +440,7 @@ fn a_record_of_the_protocol_has_these_bytes() {
 async fn the_directory_keeps_the_name_of_its_protocol() {
     let site = Site::new();
     start::<Account>(&site, 1).await.stop().await;
-    let owner = std::fs::read_to_string(node_config(&site, 1, &[1]).data.join("NODE"));
+    let owner = std::fs::read_to_string(node_config(&site, 1, &[1]).data.join("main/NODE"));
     assert_eq!(owner.unwrap(), "n1 two-phase-commit default\n");
 }
 
@@ -447,4 +460,19 @@ fn decode<T: quorate_core::Wire>(mut bytes: Bytes) -> T {
     let value = T::decode(&mut bytes).expect("the value was encoded");
     assert!(bytes.is_empty(), "{} bytes are left", bytes.len());
     value
+}
+
+async fn start_alone<R: Resource>(site: &Site) -> Participant<R> {
+    Participant::start(node_config(site, 1, &[1])).await.unwrap()
+}
+
+/// Returns the site of three stopped nodes that have founded a cluster.
+async fn founded_site() -> Site {
+    let site = Site::new();
+    let nodes = join_all([1, 2, 3].map(|id| start::<Account>(&site, id))).await;
+    for node in &nodes {
+        assert_eq!(balance(node).await, 100);
+    }
+    join_all(nodes.iter().map(Participant::stop)).await;
+    site
 }

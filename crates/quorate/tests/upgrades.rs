@@ -394,7 +394,7 @@ async fn a_command_that_the_node_has_applied_gets_no_note() {
     assert!((1..fatal.0).any(|index| matches!(noted(index), Err(StartError::Applied { .. }))));
     assert!((1..fatal.0).all(|index| noted(index).is_err()));
     noted(fatal.0).expect("the node has not applied it");
-    std::fs::write(config.data.join("APPLIED"), "no index").expect("there is room");
+    std::fs::write(config.data.join("main/APPLIED"), "no index").expect("there is room");
     assert!(matches!(noted(fatal.0), Err(StartError::Folder { .. })));
     assert_eq!(start::<Dividing>(config).await.write(25).await, Ok(6));
 }

@@ -127,7 +127,13 @@ fn a_command_that_is_too_deep_is_refused_with_the_reason() {
         let node = Node::<Formulas>::on(&host, "node").await.expect("the name is free");
         let nested =
             |depth| (0..depth).fold(Formula::Leaf, |inner, _| Formula::Not(Box::new(inner)));
-        assert_eq!(node.write(nested(10_000)).await, Err(WriteError::Unreadable));
+        let plain = node.write(nested(10_000)).await;
+        for result in [plain, node.write_once("key", nested(10_000)).await] {
+            let Err(WriteError::TooDeep { reason }) = result else { panic!("{result:?}") };
+            // The frames of a debug build may reach the limit of the stack first.
+            let limits = ["deeper than 1024 levels", "too deeply for the stack"];
+            assert!(limits.iter().any(|limit| reason.contains(limit)), "{reason}");
+        }
         let error = node.status().await.expect("the node runs").command_error;
         assert!(error.as_ref().is_some_and(|error| error.contains("Not")), "{error:?}");
         assert_eq!(node.write(nested(200)).await, Ok(1));
@@ -153,7 +159,8 @@ fn a_repeat_gets_an_answer_that_needs_another_form() {
         let key = RequestKey { client: 7, number: 1 };
         let packet = Buffered::Packet { data: vec![1, 200], from: [10, 0, 0, 7].into() };
         assert_eq!(node.write_once(key, packet.clone()).await.as_ref(), Ok(&packet));
-        assert_eq!(node.write_once(key, Buffered::Nothing).await, Ok(packet));
+        assert_eq!(node.write_once(key, packet.clone()).await, Ok(packet));
+        assert_eq!(node.write_once(key, Buffered::Nothing).await, Err(WriteError::Mismatch));
     });
 }
 

@@ -88,7 +88,7 @@ impl Redb {
     pub fn compact(directory: impl AsRef<Path>) -> io::Result<u64> {
         let path = directory.as_ref();
         let bytes_before = file_bytes(path).map_err(|error| {
-            let remedy = "pass the `data` of a node whose state is on disk";
+            let remedy = "pass the directory of a state on disk, such as data/main";
             io::Error::new(error.kind(), format!("cannot find {FILE}: {error}; {remedy}"))
         })?;
         let files = DataDir::create(path)?;

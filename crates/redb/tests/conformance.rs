@@ -2,7 +2,8 @@
 //! the files in `tests/vectors`.
 //!
 //! All files are from the node of [`written`]. Each line has an offset and up to 32 bytes, both
-//! hexadecimal. Missing lines are zeros.
+//! hexadecimal. Missing lines are zeros. The files that end in 2 have the request as an idempotency
+//! key.
 
 use std::fs;
 use std::ops::ControlFlow;
@@ -67,16 +68,18 @@ fn the_root_the_marker_and_the_backup_have_their_stored_bytes() {
     let mut backup = node.application.backup(&mut node.relay, now);
     cluster.run(1);
     let backup = backup.try_recv().unwrap().unwrap().unwrap();
-    assert_eq!(root, vector("root_1"));
+    assert_eq!(root, vector("root_2"));
     assert_eq!(marker.unwrap(), vector("marker_1"));
-    assert_eq!(backup, vector("backup_1"));
+    assert_eq!(backup, vector("backup_2"));
 }
 
 #[tokio::test]
 async fn the_stored_backup_is_restored() {
-    let site = Site::new();
-    quorate::restore(&site.config(1), &vector("backup_1")[..]).unwrap();
-    assert_has_written_state(&site.start(1).await).await;
+    for name in ["backup_1", "backup_2"] {
+        let site = Site::new();
+        quorate::restore(&site.config(1), &vector(name)[..]).unwrap();
+        assert_has_written_state(&site.start(1).await).await;
+    }
 }
 
 #[tokio::test]
@@ -84,10 +87,10 @@ async fn the_stored_database_has_its_pairs_and_serves_a_node() {
     let site = Site::new();
     // The restore provides a log that fits. Without its file, nothing is imported.
     quorate::restore(&site.config(1), &vector("backup_1")[..]).unwrap();
-    fs::remove_file(site.path("1/RESTORED")).unwrap();
-    fs::write(site.path("1/state.db"), vector("state_db_1")).unwrap();
+    fs::remove_file(site.path("1/main/RESTORED")).unwrap();
+    fs::write(site.path("1/main/state.db"), vector("state_db_1")).unwrap();
     let mut store = Redb::new();
-    store.open(&site.path(1)).unwrap();
+    store.open(&site.path("1/main")).unwrap();
     let mut pairs = Vec::new();
     let scan =
         store.view().unwrap().scan(&[][..]..&[255][..], Order::Ascending, &mut |key, value| {

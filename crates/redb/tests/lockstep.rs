@@ -7,8 +7,10 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use quorate::quorate_consensus::raft::Record;
-use quorate::simulated::{Application, Delivery, Limits, Message, OpenStore, Options, Relay};
-use quorate::{Config, NodeId, OnDisk};
+use quorate::simulated::{
+    Application, Delivery, Limits, Message, NodeConfig, OpenStore, Options, Relay,
+};
+use quorate::{NodeId, OnDisk};
 use quorate_core::{Instant, Output, Protocol as _, Storage as _};
 use quorate_raft_store::RaftStore;
 use quorate_redb::Redb;
@@ -55,7 +57,7 @@ impl Cluster {
         self.stop(id);
         self.starts += 1;
         let peers = (1..=self.size).map(|id| (NodeId(id), format!("host-{id}")));
-        let config = Config::new(NodeId(id), "", peers);
+        let config = NodeConfig::new(NodeId(id), "", peers);
         let disk = self.disks.entry(id).or_default();
         let (log, _) = RaftStore::inline_marked(disk.clone(), Default::default()).unwrap();
         let store = Arc::default();

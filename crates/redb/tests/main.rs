@@ -3,6 +3,7 @@
 
 mod conformance;
 mod copies;
+mod keys;
 mod lockstep;
 mod nodes;
 mod repairs;

@@ -30,7 +30,7 @@ impl Query<OnDisk<List>> for Sizes {
 #[tokio::test]
 async fn a_restart_applies_each_command_once_and_remembers_requests() {
     let site = Site::new();
-    let node = site.found().await;
+    let node = site.start(1).await;
     let key = RequestKey { client: 7, number: 1 };
     assert_eq!(node.write_once(key, Add(1)).await, Ok(1));
     flush(&node).await;
@@ -50,7 +50,7 @@ async fn a_restart_applies_each_command_once_and_remembers_requests() {
 async fn new_members_copy_a_restored_state_and_serve_clients() {
     let site = Site::new();
     let first = site.restored().await;
-    assert!(!site.path("1/RESTORED").exists());
+    assert!(!site.path("1/main/RESTORED").exists());
     let second = site.join(&first, 2).await;
     let reader = site.start(3).await;
     soon(first.add_reader(NodeId(3), site.address(3))).await.unwrap();
@@ -70,12 +70,12 @@ async fn new_members_copy_a_restored_state_and_serve_clients() {
     backup.save(site.path("backup")).await.unwrap();
     let file = fs::read(site.path("backup")).unwrap();
     let other = Site::new();
-    let cut = quorate::restore(&other.config(2), &file[..file.len() - 9]);
+    let cut = quorate::restore(&other.config(1), &file[..file.len() - 9]);
     assert!(matches!(cut, Err(BackupError::Cut { .. })), "{cut:?}");
-    assert_eq!(fs::read_dir(other.path(2)).unwrap().count(), 0);
-    quorate::restore(&other.config(2), &file[..]).unwrap();
-    let restored = other.start(2).await;
-    let _joined = other.join(&restored, 1).await;
+    assert_eq!(fs::read_dir(other.path("1/main")).unwrap().count(), 0);
+    quorate::restore(&other.config(1), &file[..]).unwrap();
+    let restored = other.start(1).await;
+    let _joined = other.join(&restored, 2).await;
     assert_eq!(restored.write(Add(0)).await, Ok(5));
     assert_eq!(restored.status().await.unwrap().membership.voters.len(), 2);
 }
@@ -87,7 +87,7 @@ async fn a_node_whose_store_differs_stops_and_is_refilled() {
     let _second = site.join(&first, 2).await;
     site.join(&first, 3).await.stop().await;
     let mut store = Redb::new();
-    store.open(&site.path(3)).unwrap();
+    store.open(&site.path("3/main")).unwrap();
     let mut changes = Vec::new();
     let scan = store.view().unwrap().scan(&[1][..]..&[2][..], Order::Ascending, &mut |key, _| {
         changes.push(Change { key: key.to_vec().into(), value: None });

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use quorate::quorate_consensus::LogId;
 use quorate::simulated::{Notes, Options};
 use quorate::{Node, NodeId, ReadError, StartError, StateMachine, StopError, WriteError};
-use quorate::{found_alone, recover_alone, skip_entry};
+use quorate::{recover_alone, skip_entry};
 use quorate_harness::copy_directory;
+use quorate_harness::wait_async::until;
 use quorate_redb::Redb;
 use quorate_sim::Disk;
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,6 @@ async fn refusal(site: &Site) -> &'static str {
 async fn a_full_store_that_cannot_wait_stops_its_node_and_loses_nothing() {
     let site = Site::new();
     let disk = Disk::new();
-    found_alone(&site.config(1)).unwrap();
     let store = Spy::new(Redb::on(disk.clone()), &Arc::default());
     let node = ListNode::start_on(site.config(1), store).await.unwrap();
     disk.set_capacity(disk.used_bytes() + (2 << 20));
@@ -58,10 +58,10 @@ async fn a_full_store_that_cannot_wait_stops_its_node_and_loses_nothing() {
 async fn a_corrupt_value_becomes_no_answer() {
     let site = Site::new();
     site.restored().await.stop().await;
-    let mut content = fs::read(site.path("1/state.db")).unwrap();
+    let mut content = fs::read(site.path("1/main/state.db")).unwrap();
     let page = content.chunks(4096).position(|page| page == [0xab; 4096]).unwrap();
     content[page * 4096] = 0;
-    fs::write(site.path("1/state.db"), content).unwrap();
+    fs::write(site.path("1/main/state.db"), content).unwrap();
     for access in ["read", "wait", "write"] {
         // After a start, the check of the state and the search for garbage find the value first.
         let blind_threads = &["quorate-snapshot", "quorate-store"];
@@ -88,10 +88,10 @@ async fn a_store_and_a_log_that_do_not_belong_together_are_refused() {
     let [site, other] = [Site::new(), Site::new()];
     site.restored().await.stop().await;
     other.restored().await.stop().await;
-    let store = site.path("1/state.db");
+    let store = site.path("1/main/state.db");
     fs::rename(&store, site.path("saved")).unwrap();
     assert!(refusal(&site).await.starts_with("its store is missing"));
-    fs::copy(other.path("1/state.db"), &store).unwrap();
+    fs::copy(other.path("1/main/state.db"), &store).unwrap();
     assert!(refusal(&site).await.starts_with("its store is from another cluster"));
     fs::copy(site.path("saved"), &store).unwrap();
     let node = site.start(1).await;
@@ -99,23 +99,23 @@ async fn a_store_and_a_log_that_do_not_belong_together_are_refused() {
     node.stop().await;
 
     fs::remove_dir_all(site.path(1)).unwrap();
-    fs::create_dir(site.path(1)).unwrap();
+    fs::create_dir_all(site.path("1/main")).unwrap();
     fs::copy(site.path("saved"), &store).unwrap();
-    fs::copy(other.path("1/STORE"), site.path("1/STORE")).unwrap();
+    fs::copy(other.path("1/main/STORE"), site.path("1/main/STORE")).unwrap();
     assert!(refusal(&site).await.starts_with("its log is missing"));
-    assert_eq!(fs::read_dir(site.path(1)).unwrap().count(), 2);
-    fs::remove_file(site.path("1/STORE")).unwrap();
+    assert!(!site.path("1/main/00000000000000000001.wal").exists());
+    fs::remove_file(site.path("1/main/STORE")).unwrap();
     assert!(refusal(&site).await.starts_with("its log is missing"));
 }
 
 #[tokio::test]
 async fn a_store_without_its_log_is_recovered_as_a_cluster_of_one() {
     let site = Site::new();
-    let first = site.found().await;
+    let first = site.start(1).await;
     let second = site.join(&first, 2).await;
     first.write(Add(1)).await.unwrap();
     flush(&first).await;
-    fs::remove_file(site.path("1/00000000000000000001.wal")).unwrap();
+    fs::remove_file(site.path("1/main/00000000000000000001.wal")).unwrap();
     assert!(recover_alone(&site.config(1)).is_err(), "the node still runs");
     second.stop().await;
     first.stop().await;
@@ -143,15 +143,14 @@ async fn states_in_memory_and_on_disk_never_mix() {
         let address = disk.address(2);
         async move { leader.add_reader(NodeId(2), address).await }
     });
-    let error = soon(joiner.stopped()).await.unwrap_err();
-    assert!(error.to_string().ends_with("with `Node::start_on`"), "{error}");
+    until(async || joiner.health().await.reason.is_some_and(|it| it.contains("disk-node"))).await;
     leader.stop().await;
-    let started = Node::<InMemory>::start(disk.config(1)).await;
-    assert!(matches!(started, Err(StartError::OtherState { .. })), "{started:?}");
+    let error = Node::<InMemory>::start(disk.config(1)).await.unwrap_err();
+    assert!(error.to_string().contains("has the data of a `disk-node`"), "{error}");
 
     let memory = Site::new();
-    found_alone(&memory.config(3)).unwrap();
-    let node = Node::<InMemory>::start(memory.config(3)).await.unwrap();
+    let former = Site::new();
+    let node = Node::<InMemory>::start(former.config(1)).await.unwrap();
     node.backup().await.unwrap().save(memory.path("backup")).await.unwrap();
     quorate::restore(&memory.config(1), fs::File::open(memory.path("backup")).unwrap()).unwrap();
     assert!(refusal(&memory).await.ends_with("with `Node::start`"));
@@ -159,14 +158,13 @@ async fn states_in_memory_and_on_disk_never_mix() {
     let joiner = memory.start(2).await;
     let address = memory.address(2);
     tokio::spawn(async move { leader.add(NodeId(2), address).await });
-    let error = soon(joiner.stopped()).await.unwrap_err();
-    assert!(error.to_string().ends_with("with `Node::start`"), "{error}");
+    until(async || joiner.health().await.reason.is_some_and(|it| it.contains("`node`"))).await;
 }
 
 #[tokio::test]
 async fn a_recovery_continues_after_a_store_that_is_ahead_of_its_log() {
     let site = Site::new();
-    let first = site.found().await;
+    let first = site.start(1).await;
     let second = site.join(&first, 2).await;
     first.write(Add(1)).await.unwrap();
     first.stop().await;
@@ -178,7 +176,7 @@ async fn a_recovery_continues_after_a_store_that_is_ahead_of_its_log() {
     flush(&first).await;
     tokio::join!(first.stop(), second.stop());
     // A follower looks like this between the switch to a copy and the entries after its marker.
-    fs::copy(site.path("1/state.db"), site.path("early/state.db")).unwrap();
+    fs::copy(site.path("1/main/state.db"), site.path("early/main/state.db")).unwrap();
     fs::remove_dir_all(site.path(1)).unwrap();
     fs::rename(site.path("early"), site.path(1)).unwrap();
 
@@ -188,7 +186,7 @@ async fn a_recovery_continues_after_a_store_that_is_ahead_of_its_log() {
         let node = site.start(1).await;
         assert_eq!(node.write(Add(1)).await, Ok(expected));
         assert!(node.read(|data| data.get("restored")).await.unwrap().is_some());
-        assert!(!site.path("1/RECOVERING").exists());
+        assert!(!site.path("1/main/RECOVERING").exists());
         node.stop().await;
     }
     let node = site.start(1).await;
@@ -198,7 +196,7 @@ async fn a_recovery_continues_after_a_store_that_is_ahead_of_its_log() {
 #[tokio::test]
 async fn a_command_that_panics_is_skipped_but_one_in_the_store_is_not() {
     let site = Site::new();
-    let node = site.found().await;
+    let node = site.start(1).await;
     let ((), mut commands) = node.follow(|_| ()).await.unwrap();
     node.write(Add(1)).await.unwrap();
     let applied = commands.recv().await.unwrap().index;
@@ -209,7 +207,7 @@ async fn a_command_that_panics_is_skipped_but_one_in_the_store_is_not() {
     };
 
     // A killed node has not written this file.
-    fs::remove_file(site.path("1/APPLIED")).unwrap();
+    fs::remove_file(site.path("1/main/APPLIED")).unwrap();
     skip_entry(&site.config(1), applied).unwrap();
     let ended = soon(site.start(1).await.stopped()).await;
     assert!(matches!(ended, Err(StopError::NotSkipped { .. })), "{ended:?}");
@@ -226,7 +224,7 @@ async fn a_command_that_panics_is_skipped_but_one_in_the_store_is_not() {
 #[tokio::test]
 async fn a_newer_store_neither_cancels_a_restore_nor_swallows_the_entries_of_a_sole_voter() {
     let site = Site::new();
-    let node = site.found().await;
+    let node = site.start(1).await;
     node.write(Add(1)).await.unwrap();
     node.backup().await.unwrap().save(site.path("backup")).await.unwrap();
     node.stop().await;
@@ -238,7 +236,8 @@ async fn a_newer_store_neither_cancels_a_restore_nor_swallows_the_entries_of_a_s
     }
     flush(&node).await;
     node.stop().await;
-    let bring_store = |to: &Site| fs::copy(site.path("1/state.db"), to.path("1/state.db")).unwrap();
+    let bring_store =
+        |to: &Site| fs::copy(site.path("1/main/state.db"), to.path("1/main/state.db")).unwrap();
     bring_store(&early);
     assert!(
         refusal(&early).await.ends_with("call `recover_alone` and lose the writes that both lack")
@@ -249,7 +248,7 @@ async fn a_newer_store_neither_cancels_a_restore_nor_swallows_the_entries_of_a_s
     bring_store(&new);
     let error = ListNode::start_on(new.config(1), Redb::new()).await.unwrap_err();
     assert!(format!("{error:?}").contains("from before the restore"), "{error:?}");
-    fs::remove_file(new.path("1/state.db")).unwrap();
+    fs::remove_file(new.path("1/main/state.db")).unwrap();
     let node = new.start(1).await;
     assert_eq!(node.read(length).await, Ok(1));
     node.stop().await;
@@ -264,14 +263,14 @@ async fn interrupted_import(backup: &Path, commit: usize) -> Site {
     let calls = Arc::new(Calls { failing_commit: Some(commit), ..Calls::default() }.into());
     let started = ListNode::start_on(site.config(1), Spy::new(Redb::new(), &calls)).await;
     assert!(matches!(started, Err(StartError::Store(_))), "{started:?}");
-    assert!(site.path("1/RESTORED").exists());
+    assert!(site.path("1/main/RESTORED").exists());
     site
 }
 
 #[tokio::test]
 async fn an_interrupted_import_is_repeated_and_leaves_no_key_behind() {
     let former = Site::new();
-    let node = former.found().await;
+    let node = former.start(1).await;
     node.backup().await.unwrap().save(former.path("empty")).await.unwrap();
     for _ in 0..10 {
         node.write(Add(1 << 20)).await.unwrap();
@@ -285,14 +284,14 @@ async fn an_interrupted_import_is_repeated_and_leaves_no_key_behind() {
         let bytes = node.read(|data| data.iter().map(|(_, value)| value.len()).sum::<usize>());
         assert_eq!(bytes.await, Ok(10 << 20));
         assert_eq!(node.write(Add(1)).await, Ok(11));
-        assert!(!site.path("1/RESTORED").exists());
+        assert!(!site.path("1/main/RESTORED").exists());
     }
 
     // The operator restores another backup, and keeps the half-filled store.
     let abandoned = interrupted_import(&former.path("full"), 1).await;
     let site = Site::new();
     quorate::restore(&site.config(1), fs::File::open(former.path("empty")).unwrap()).unwrap();
-    fs::copy(abandoned.path("1/state.db"), site.path("1/state.db")).unwrap();
+    fs::copy(abandoned.path("1/main/state.db"), site.path("1/main/state.db")).unwrap();
     assert_eq!(site.start(1).await.read(length).await, Ok(0));
 }
 

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use futures::channel::mpsc;
 use futures::{AsyncWrite, StreamExt as _};
 use quorate::store::{Change, Store as _};
-use quorate::{Client, ClientConfig, Host, HostConfig, NodeId, OnDisk, found_alone};
+use quorate::{Client, ClientConfig, Host, HostConfig, NodeId, OnDisk};
 use quorate_harness::wait_async::until;
 use quorate_redb::Redb;
 use quorate_sim::Disk;
@@ -22,7 +22,6 @@ use crate::site::{List, ListNode, Site, flush, length, soon};
 async fn a_node_with_a_full_store_waits_for_room_and_can_be_stopped() {
     let site = Site::new();
     let disk = Disk::new();
-    found_alone(&site.config(1)).unwrap();
     let node = ListNode::start_on(site.config(1), Redb::on(disk.clone())).await.unwrap();
     disk.set_capacity(disk.used_bytes() + (2 << 20));
     node.write(Add(4 << 20)).await.unwrap();
@@ -59,8 +58,7 @@ async fn an_idle_backup_ends_once_the_store_has_grown() {
 #[ignore = "campaign"]
 async fn an_idle_backup_of_a_host_ends_once_the_store_has_grown() {
     let site = Site::new();
-    let mut config = HostConfig::new(NodeId(1), site.path(1), [(NodeId(1), site.address(1))]);
-    config.bootstrap = true;
+    let config = HostConfig::new(NodeId(1), site.path(1), [(NodeId(1), site.address(1))]);
     let host = Host::start(config).await.unwrap();
     let node = ListNode::on_disk(&host, "list", Redb::new()).await.unwrap();
     for _ in 0..4 {
@@ -109,8 +107,8 @@ fn compaction_gives_the_room_of_deleted_values_back() {
 #[tokio::test]
 async fn compaction_refuses_a_running_node_and_a_wrong_path() {
     let site = Site::new();
-    let _node = site.found().await;
-    for (name, remedy) in [("1", "stop it first"), ("missing", "pass the `data` of a node")] {
+    let _node = site.start(1).await;
+    for (name, remedy) in [("1/main", "stop it first"), ("missing", "such as data/main")] {
         let output = compact(&site.path(name));
         assert!(!output.status.success());
         assert!(String::from_utf8_lossy(&output.stderr).contains(remedy), "{output:?}");

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate::{Config, Data, DiskMachine, Node, NodeId, OnDisk, found_alone};
+use quorate::{Config, Data, DiskMachine, Node, NodeId, OnDisk};
 use quorate_harness::Ports;
 use quorate_redb::Redb;
 use serde::{Deserialize, Serialize};
@@ -83,7 +83,6 @@ impl Site {
     pub(crate) fn config(&self, id: u64) -> Config {
         let peers = [1, id].map(|id| (NodeId(id), self.address(id)));
         let mut config = Config::new(NodeId(id), self.path(id), peers);
-        config.founders.clear();
         config.client_address = Some(self.address(id + 4));
         config.request_timeout = PATIENCE;
         config.program = Some(1);
@@ -92,11 +91,6 @@ impl Site {
 
     pub(crate) async fn start(&self, id: u64) -> ListNode {
         Node::start_on(self.config(id), Redb::new()).await.unwrap()
-    }
-
-    pub(crate) async fn found(&self) -> ListNode {
-        found_alone(&self.config(1)).unwrap();
-        self.start(1).await
     }
 
     pub(crate) async fn join(&self, member: &ListNode, id: u64) -> ListNode {
@@ -108,7 +102,7 @@ impl Site {
     /// Starts node 1 from a backup with three values. Its log begins with a marker.
     pub(crate) async fn restored(&self) -> ListNode {
         let former = Self::new();
-        let node = former.found().await;
+        let node = former.start(1).await;
         for bytes in [3 << 20, 0, 1000] {
             node.write(Command::Add(bytes)).await.unwrap();
         }

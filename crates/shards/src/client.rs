@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate::internal::{
-    ADMIN_QUERY, decode_answer, decode_result, encode_request, read_bytes, settle_echoes,
+    ADMIN_QUERY, decode_answer, decode_result, encode_command, read_bytes, settle_echoes,
     write_bytes,
 };
 use quorate::{ClientConfig, ClientError, ConfigError, Index, Machine, NodeId, Query};
@@ -58,7 +58,7 @@ impl<S: Machine> Client<S> {
             (key.clone(), command).encode(&mut out);
             write_bytes(&self.inner, out.freeze())
         };
-        let result = settle_echoes::<S::Command, _, _>(encode_request(&command)?, send).await?;
+        let result = settle_echoes::<S::Command, _, _>(encode_command(&command)?, send).await?;
         decode_answer(&decode_result(result)?)
     }
 

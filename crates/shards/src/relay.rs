@@ -222,7 +222,7 @@ impl Relay {
         self.identity.as_ref().map_or(0, |identity| identity.number)
     }
 
-    const fn election_timeout(&self) -> Duration {
+    fn election_timeout(&self) -> Duration {
         self.setup.config.election_timeout.start
     }
 

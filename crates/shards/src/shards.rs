@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate::internal::{Running, decode_answer, encode_request, open_part};
+use quorate::internal::{Running, decode_answer, encode_command, open_part, start_private};
 use quorate::store::Store;
 use quorate::{
-    Backup, BackupError, ClientError, Config, Health, Host, Index, Machine, NodeId, Query,
-    ReadError, StartError, Status, StopError,
+    Backup, BackupError, ClientError, Health, Host, Index, Machine, NodeId, Query, ReadError,
+    StartError, Status, StopError, Tuning,
 };
 
 use crate::catalog::Listing;
@@ -74,24 +74,25 @@ pub struct Shards<S: Machine> {
 
 #[expect(clippy::missing_errors_doc, reason = "one contract for all requests, above")]
 impl<S: Machine> Shards<S> {
-    /// Starts a node under any executor, and returns without waiting for other nodes.
+    /// Starts a node under any executor, as [`quorate::Node::start`] does, and returns without
+    /// waiting for other nodes.
     ///
-    /// Empty nodes bootstrap a cluster once all [initial members](Config::founders) are running.
-    /// Any other empty node waits until it is [added](Self::add). A member that has lost its
-    /// directory is rebuilt automatically.
+    /// A node that is not among the first hosts waits until it is [added](Self::add). A member that
+    /// has lost its directory is rebuilt automatically.
     ///
     /// # Errors
     ///
     /// [`StartError`], for example if the directory has another layout or belongs to another node.
     pub async fn start(
-        config: Config,
+        config: quorate::Config,
         layout: Layout,
         store: impl Store,
     ) -> Result<Self, StartError> {
-        #[cfg(feature = "transactions")]
-        let layout = layout.for_state::<S>();
-        let (running, queries) = node::start(config, layout, store).await?;
-        Ok(Self { running, queries })
+        start_private(
+            config,
+            |host, name| async move { Self::on(&host, name, layout, store).await },
+        )
+        .await
     }
 
     /// Like [`start`](Self::start), as the part `name` of `host`: see [`quorate::Node::on`].
@@ -118,10 +119,12 @@ impl<S: Machine> Shards<S> {
         name: &str,
         layout: Layout,
         store: impl Store,
-        tune: impl FnOnce(&mut Config) + Send,
+        tune: impl FnOnce(&mut Tuning) + Send,
     ) -> Result<Self, StartError> {
         let (opening, config) = open_part(host, name, "shards", tune).await?;
-        let Self { running, queries } = Self::start(config, layout, store).await?;
+        #[cfg(feature = "transactions")]
+        let layout = layout.for_state::<S>();
+        let (running, queries) = node::start(config, layout, store).await?;
         Ok(Self { running: running.attach(opening).await?, queries })
     }
 
@@ -142,7 +145,7 @@ impl<S: Machine> Shards<S> {
         command: S::Command,
     ) -> Result<S::Answer, ClientError> {
         let answer = async move {
-            let write = self.node().check(key.as_ref(), encode_request(&command)?)?;
+            let write = self.node().check(key.as_ref(), encode_command(&command)?)?;
             self.node().write(vec![write])?.remove(0).await
         };
         decode_answer(&self.running.backend.observe_write(answer).await?)
@@ -161,7 +164,7 @@ impl<S: Machine> Shards<S> {
             if checked.len() == max {
                 return Err(ClientError::Refused { reason: format!("pass at most {max} writes") });
             }
-            checked.push(self.node().check(key.as_ref(), encode_request(&command)?)?);
+            checked.push(self.node().check(key.as_ref(), encode_command(&command)?)?);
         }
         let mut answers = Vec::new();
         for answer in self.node().write(checked)? {
@@ -331,7 +334,7 @@ impl<S: Machine> Shards<S> {
 
     /// Waits until the node has stopped. An error tells why it has stopped by itself.
     pub async fn stopped(&self) -> Result<(), StopError> {
-        self.running.ending.clone().await
+        self.running.stopped().await
     }
 
     pub(crate) async fn ask(&self, key: &[u8], read: Read) -> Result<Bytes, ClientError> {

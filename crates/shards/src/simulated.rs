@@ -9,9 +9,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::internal::{Buffered, Commits, Table, decode_result, encode_request};
+use quorate::internal::{Buffered, Commits, NodeConfig, Table, decode_result, encode_request};
 use quorate::store::Store;
-use quorate::{ClientError, Config, Machine, Query, StartError, Status, StopError};
+use quorate::{ClientError, Machine, Query, StartError, Status, StopError};
 use quorate_consensus::groups::{self, Groups, OfReplica};
 use quorate_consensus::raft;
 use quorate_core::{Disk, FetchId, Instant, NodeId, OutputOf, Protocol, SplitMix64, Wire, WriteId};
@@ -31,7 +31,7 @@ pub use crate::relay::{Delivery, Limits, Relay};
 
 #[derive(Clone, Debug)]
 pub struct Options {
-    pub config: Config,
+    pub config: NodeConfig,
     pub layout: Layout,
     pub limits: Limits,
     pub seed: u64,
@@ -51,7 +51,7 @@ pub struct Core<S: Machine> {
     /// Whether the state stands still, as during a long commit.
     pub is_state_paused: bool,
     /// Runs before the state works, so that a test can give each node its own program.
-    pub before_step: fn(&Config),
+    pub before_step: fn(&NodeConfig),
     pub has_doubt_ended: bool,
     pub failure: Option<StopError>,
     /// The lines of its log.

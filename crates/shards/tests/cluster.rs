@@ -102,7 +102,6 @@ impl<S: Machine> Cluster<S> {
         let peers = (1..=self.founders).chain([node]).map(|it| (NodeId(it as u64), addresses[it]));
         let mut config =
             Config::new(NodeId(node as u64), self.directory.path().join(node.to_string()), peers);
-        config.founders.retain(|founder| founder.0 <= self.founders as u64);
         config.client_address = Some(addresses[8 + node].to_string());
         config.election_timeout = Duration::from_millis(500)..Duration::from_secs(1);
         config.heartbeat_interval = Duration::from_millis(60);

@@ -23,7 +23,7 @@ fn a_hashed_key_keeps_its_place_in_the_store() {
         }
         cluster.stop(1).await;
         let mut store = Redb::new();
-        store.open(&cluster.config(1).data).unwrap();
+        store.open(&cluster.config(1).data.join("main")).unwrap();
         // The published XXH3 of no bytes.
         let hash = 0x2d06_8005_38d3_94c2_u64.to_be_bytes();
         let key = [&[1][..], &[0; 8], &[3, 0, 0, 0, 2], &hash, &[0, 1]].concat();

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use quorate::{ClientError, NodeId, Reason, StopError};
+use quorate::{ClientError, NodeId, StopError};
 use quorate_shards::{Client, Layout};
 
 use crate::cluster::{Cluster, Length, Text, pause, run};
@@ -24,7 +24,7 @@ fn an_empty_founder_at_a_new_address_founds_no_second_cluster() {
         assert_eq!(cluster.nodes[&1].read("key", Length).await, Err(ClientError::NoLeader));
         let status = cluster.nodes[&1].status().await.unwrap();
         assert_eq!(status.identity, None);
-        assert!(matches!(status.peer_problems[0].reason, Reason::NotAdded { .. }), "{status}");
+        assert!(status.to_string().contains("correct its address there"), "{status}");
     });
 }
 
@@ -161,7 +161,7 @@ fn requests_for_a_range_without_a_leader_give_way() {
 fn a_running_node_reports_that_its_directory_is_gone() {
     run(async {
         let cluster = Cluster::new(1, Layout::hashed(2)).await;
-        fs::remove_file(cluster.config(1).data.join("NODE")).unwrap();
+        fs::remove_file(cluster.config(1).data.join("main/NODE")).unwrap();
         let node = &cluster.nodes[&1];
         while !node.health().await.reason.is_some_and(|it| it.contains("directory was deleted")) {
             pause().await;

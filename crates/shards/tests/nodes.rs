@@ -149,11 +149,10 @@ fn a_directory_that_does_not_fit_is_refused() {
             assert!(error.contains("has 4 hashed ranges with 3 replicas"), "{error}");
         }
         cluster.layout = Layout::hashed(4);
-        assert!(matches!(
-            Node::<Text>::start(cluster.config(1)).await,
-            Err(StartError::OtherState { .. })
-        ));
-        let store = cluster.config(1).data.join("state.db");
+        let error = Node::<Text>::start(cluster.config(1)).await.unwrap_err().to_string();
+        assert!(error.contains("has the data of a `shards`"), "{error}");
+
+        let store = cluster.config(1).data.join("main/state.db");
         fs::rename(&store, store.with_extension("away")).unwrap();
         assert!(matches!(cluster.start(1).await, Err(StartError::OtherState { .. })));
         fs::rename(store.with_extension("away"), &store).unwrap();

@@ -205,9 +205,7 @@ async fn start_host(id: u64, directory: &TempDir, ports: &Ports) -> Host {
 
 fn host_config(id: u64, directory: &TempDir, ports: &Ports) -> HostConfig {
     let peers = (1..).map(NodeId).zip(ports.addresses());
-    let mut config = HostConfig::new(NodeId(id), directory.path().join(id.to_string()), peers);
-    config.bootstrap = true;
-    config
+    HostConfig::new(NodeId(id), directory.path().join(id.to_string()), peers)
 }
 
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {

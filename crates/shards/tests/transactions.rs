@@ -384,7 +384,7 @@ async fn stored_cells(cluster: &mut Cluster<Rows>) -> usize {
     }
     cluster.stop(1).await;
     let mut store = Redb::new();
-    store.open(&cluster.config(1).data).unwrap();
+    store.open(&cluster.config(1).data.join("main")).unwrap();
     let space = |number: u8| [&[1][..], &[0; 8], &[3, 0, 0, 0, number]].concat();
     let mut cells = 0;
     let mut count = |_: &[u8], _: &[u8]| {

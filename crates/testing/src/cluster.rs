@@ -12,10 +12,11 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
+use quorate::StateMachine;
+use quorate::internal::NodeConfig;
 use quorate::quorate_consensus::raft::{Raft, ReadPolicy, Role};
 use quorate::quorate_core::{Certainty as _, Storage as _};
 use quorate::simulated::{self, Application, Delivery, Event, Limits, Notes, Options, Relay};
-use quorate::{Config, StateMachine};
 use quorate_raft_store::RaftStore;
 use quorate_sim::{
     Badge, Boot, Delay, Disk, Done, Draw, Family, Faults, Invoked, Law, Node, Nodes, OpId, Plan,
@@ -152,7 +153,8 @@ impl System for Cluster {
         // No fault corrupts synced records, so the log needs no mark, which a full disk refuses.
         let (records, _) = RecordStore::open_inline(boot.disk(), log).map_err(Refused::new)?;
         let storage = RaftStore::inline(records);
-        let mut config = Config::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
+        let mut config =
+            NodeConfig::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
         config.election_timeout = Duration::from_millis(200)..Duration::from_millis(400);
         config.heartbeat_interval = Duration::from_millis(50);
         config.request_timeout = Duration::from_secs(1);

@@ -45,6 +45,13 @@ pub trait Application<P: Protocol>: Send {
         self.event(event);
     }
 
+    /// Called whenever the driver has carried out all outputs, before it waits. The application can
+    /// wake callers that wait for a state of the core, without polling. Returns the latest time
+    /// for the next call, if there is one.
+    fn idle(&mut self, core: &P, now: Instant) -> Option<Instant> {
+        None
+    }
+
     /// Called when the disk becomes full or has room again. While it is full, the core's records
     /// wait in memory. The core is notified too, through [`Protocol::handle_storage_full`].
     fn storage_full(&mut self, is_full: bool) {}
@@ -222,7 +229,9 @@ where
         // deadline on most events, and an occasional early wakeup is cheaper than a new timer in
         // every round.
         let compact_at = obsolete.deadline().filter(|_| compaction.is_terminated());
-        let deadline = earliest([driver.core.poll_timeout(), unsynced.retry_at, compact_at]);
+        let idle_at = driver.application.idle(&driver.core, timer.now());
+        let deadline =
+            earliest([driver.core.poll_timeout(), unsynced.retry_at, compact_at, idle_at]);
         if deadline < alarm_at {
             alarm.set(timer.sleep_until(deadline).fuse());
             alarm_at = deadline;
@@ -257,7 +266,7 @@ where
     }
 }
 
-fn earliest(deadlines: [Option<Instant>; 3]) -> Instant {
+fn earliest(deadlines: [Option<Instant>; 4]) -> Instant {
     deadlines.into_iter().flatten().min().unwrap_or(NEVER)
 }
 

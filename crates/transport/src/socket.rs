@@ -152,7 +152,6 @@ pub(crate) async fn open<R: Runtime>(
     let any_stream: &(dyn Any + Send) = &stream;
     let routed = any_stream.downcast_ref::<AnyStream>();
     let route_hash = routed.map_or(0, |it| it.route_hash);
-    let is_on_shared_port = routed.is_some_and(|it| it.is_on_shared_port);
     settings.greeting.hello.cluster ^= route_hash;
 
     let own = &settings.greeting;
@@ -190,10 +189,6 @@ pub(crate) async fn open<R: Runtime>(
     };
     let greeting = Greeting::decode(body)?;
     let Hello { node, cluster, .. } = greeting.hello;
-    // A client has no node id. Its probe is no refusal, which would be logged and counted.
-    if is_on_shared_port && node == NodeId(u64::MAX) {
-        return Err(End::Stopped);
-    }
     #[cfg(any(feature = "tls", feature = "rustls-0_23-no-provider"))]
     if answers_last {
         socket.answer_hello(runtime, &settings, node).await?;

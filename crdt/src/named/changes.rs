@@ -15,9 +15,8 @@ use thiserror::Error;
 /// not keep the node running.
 #[must_use = "changes wait in memory until they are read"]
 pub struct Changes<C> {
-    receiver: mpsc::UnboundedReceiver<Result<C, ChangesError>>,
-    /// The number of changes that are queued, or wait for the disk.
-    backlog: Arc<AtomicUsize>,
+    receiver: mpsc::UnboundedReceiver<Result<Queued<C>, ChangesError>>,
+    backlog: Arc<Backlog>,
     error: Option<ChangesError>,
 }
 
@@ -25,7 +24,8 @@ pub struct Changes<C> {
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
 pub enum ChangesError {
-    /// The unread changes have exceeded twice the entries of the value by 16,384.
+    /// The unread changes have exceeded twice the largest size of the value, by 16,384 changes or
+    /// by 16 MiB of encoded data.
     #[error("the reader is too slow: discard its view, and call `changes` again")]
     Lagged,
     /// The node has stopped, or the value cannot be read.
@@ -36,11 +36,33 @@ pub enum ChangesError {
 /// The sending side of [`Changes`], for [`subscribe`](crate::Replicator::subscribe).
 #[derive(Clone, Debug)]
 pub struct Subscriber<C> {
-    sender: mpsc::UnboundedSender<Result<C, ChangesError>>,
-    backlog: Arc<AtomicUsize>,
-    /// The most entries that the value has had since the subscription.
-    peak_entries: usize,
+    sender: mpsc::UnboundedSender<Result<Queued<C>, ChangesError>>,
+    backlog: Arc<Backlog>,
+    /// The largest size that the value has had since the subscription.
+    peak: Size,
     has_lagged: bool,
+}
+
+/// The size of a value.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Size {
+    pub(super) entries: usize,
+    /// The length of the user's data, as it is encoded.
+    pub(super) bytes: usize,
+}
+
+/// The changes that are durable, and that the reader has yet to take.
+#[derive(Debug, Default)]
+struct Backlog {
+    changes: AtomicUsize,
+    bytes: AtomicUsize,
+}
+
+#[derive(Debug)]
+struct Queued<C> {
+    change: C,
+    /// Its share of `Backlog::bytes`.
+    bytes: usize,
 }
 
 /// Passes changes to a reader. It is called once they are durable.
@@ -52,7 +74,7 @@ impl<C> Changes<C> {
         let (sender, receiver) = mpsc::unbounded();
         let changes = Self { receiver, backlog: Arc::default(), error: None };
         let backlog = Arc::clone(&changes.backlog);
-        (Subscriber { sender, backlog, peak_entries: 0, has_lagged: false }, changes)
+        (Subscriber { sender, backlog, peak: Size::default(), has_lagged: false }, changes)
     }
 
     /// Waits for the next change. Dropping the future loses none.
@@ -75,14 +97,17 @@ impl<C> Stream for Changes<C> {
         if self.error.is_some() {
             return Poll::Ready(None);
         }
-        let item = ready!(self.receiver.poll_next_unpin(cx)).unwrap_or(Err(STOPPED));
-        match &item {
-            Ok(_) => {
-                self.backlog.fetch_sub(1, Ordering::Relaxed);
+        match ready!(self.receiver.poll_next_unpin(cx)).unwrap_or(Err(STOPPED)) {
+            Ok(Queued { change, bytes }) => {
+                self.backlog.changes.fetch_sub(1, Ordering::Relaxed);
+                self.backlog.bytes.fetch_sub(bytes, Ordering::Relaxed);
+                Poll::Ready(Some(Ok(change)))
             }
-            Err(error) => self.error = Some(error.clone()),
+            Err(error) => {
+                self.error = Some(error.clone());
+                Poll::Ready(Some(Err(error)))
+            }
         }
-        Poll::Ready(Some(item))
     }
 }
 
@@ -99,21 +124,36 @@ impl<C: Send + 'static> Subscriber<C> {
         notify();
     }
 
-    /// Returns the notification for `changes` of a value that has `entries` afterwards.
-    pub(super) fn notification(&mut self, changes: Vec<C>, entries: usize) -> Notification {
-        self.peak_entries = self.peak_entries.max(entries);
+    /// Returns the notification for `changes`, which have `bytes` together. `value` is the size
+    /// after them.
+    pub(super) fn notification(
+        &mut self,
+        changes: Vec<C>,
+        bytes: usize,
+        value: Size,
+    ) -> Notification {
+        self.peak.entries = self.peak.entries.max(value.entries);
+        self.peak.bytes = self.peak.bytes.max(value.bytes);
+
         // One change may replace all entries, however fast the reader is.
-        let limit = 2 * self.peak_entries + BACKLOG_MAX;
-        let backlog = self.backlog.fetch_add(changes.len(), Ordering::Relaxed);
-        if backlog > limit {
+        let max_changes = 2 * self.peak.entries + BACKLOG_CHANGES_MAX;
+        let max_bytes = 2 * self.peak.bytes + BACKLOG_BYTES_MAX;
+        if self.backlog.changes.load(Ordering::Relaxed) > max_changes
+            || self.backlog.bytes.load(Ordering::Relaxed) > max_bytes
+        {
             self.has_lagged = true;
             return self.failure(ChangesError::Lagged);
         }
+
         let sender = self.sender.clone();
+        let backlog = Arc::clone(&self.backlog);
+        let bytes = bytes.div_ceil(changes.len().max(1));
         Box::new(move || {
+            backlog.changes.fetch_add(changes.len(), Ordering::Relaxed);
+            backlog.bytes.fetch_add(bytes * changes.len(), Ordering::Relaxed);
             for change in changes {
                 // The reader may have dropped its stream.
-                _ = sender.unbounded_send(Ok(change));
+                _ = sender.unbounded_send(Ok(Queued { change, bytes }));
             }
         })
     }
@@ -132,4 +172,7 @@ impl<C: Send + 'static> Subscriber<C> {
 const STOPPED: ChangesError = ChangesError::Request(RequestError::Stopped);
 
 /// Twice the number of changes that a replicator lets wait for the disk by default.
-const BACKLOG_MAX: usize = 16_384;
+const BACKLOG_CHANGES_MAX: usize = 16_384;
+
+/// The default size of the largest entry.
+const BACKLOG_BYTES_MAX: usize = 16 << 20;

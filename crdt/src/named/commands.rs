@@ -7,9 +7,9 @@ use quorate_core::{Bytes, Instant, NodeId, RequestError};
 
 use super::stored::Key;
 use super::trial::{Question, Reader};
-use super::{Held, MEMBERS, Named, Staged, Storable, Subscriber, Views};
+use super::{Held, MEMBERS, Named, Staged, Storable, Subscriber, Token, Views};
 use crate::crdt::Value as _;
-use crate::dots::Context;
+use crate::dots::{Context, Dot};
 use crate::{Replicator, Timestamp, WriteError};
 
 /// The changes that a node had at one moment, from [`Replicator::seen`]. Cheap to clone.
@@ -39,7 +39,8 @@ impl Replicator<Named> {
     ///
     /// [`RequestError`]: `Refused` for an element that is too large or does not round-trip,
     /// `Unreadable` if the name has a value of another type, and `Full` for backpressure, or while
-    /// an earlier staged write has not been taken.
+    /// an earlier staged write has not been taken. `NotReady` stands for
+    /// [`WriteError::Unconfirmed`].
     pub fn write_named<T: Storable, R>(
         &mut self,
         now: Instant,
@@ -74,6 +75,21 @@ impl Replicator<Named> {
         let following = self.value().keys_from(name);
         let keys: Vec<Key> = following.take_while(|key| *key.name == *name).cloned().collect();
         self.write(now, |named| named.whole.remove(&keys)).map_err(refusal)
+    }
+
+    /// Returns a token for all changes that this node has now. Directly after a write that has
+    /// changed a value, this costs nothing and cannot fail. Otherwise it may write an empty change.
+    /// Hand the token out once [`last_write`](Self::last_write) is durable.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError::Full`] for backpressure.
+    pub fn token(&mut self, now: Instant) -> Result<Token, RequestError> {
+        if let Some(dot) = self.covering_dot() {
+            return Ok(Token(dot));
+        }
+        // A list of all writers would be too long for a header, but one new dot implies them all.
+        self.write(now, |named| Token(named.whole.add_empty_change())).map_err(refusal)
     }
 
     /// Sends the content of the value `name` to `subscriber`, and then each change. A change is
@@ -163,10 +179,20 @@ impl Replicator<Named> {
         Ok(None)
     }
 
-    /// Returns the changes that this node has now.
+    /// Returns the changes that this node has now, and a staged write that has not been taken.
     #[must_use]
     pub fn seen(&self) -> Seen {
-        Seen(Arc::new(self.value().store().seen().clone()))
+        let dots = match self.covering_dot() {
+            Some(dot) => Context::from_iter([dot]),
+            None => self.value().store().seen().clone(),
+        };
+        Seen(Arc::new(dots))
+    }
+
+    /// Returns whether this node has all changes that `token` names.
+    #[must_use]
+    pub fn has_reached(&self, token: Token) -> bool {
+        self.value().store().seen().contains(&token.0)
     }
 
     /// Returns whether a peer is known to have stored all of `seen`.
@@ -180,11 +206,17 @@ impl Replicator<Named> {
     pub fn is_lacking(&self, node: NodeId, seen: &Seen) -> bool {
         self.reports(&seen.0).any(|(peer, has_all)| peer == node && !has_all)
     }
+
+    /// Returns a dot that implies all changes of this node, and its staged write.
+    fn covering_dot(&self) -> Option<Dot> {
+        self.value().staged.as_ref().map(Staged::last_dot).or_else(|| self.covering_change())
+    }
 }
 
 fn refusal(error: WriteError) -> RequestError {
     match error {
         WriteError::Full { .. } => RequestError::Full,
+        WriteError::Unconfirmed => RequestError::not_ready(error),
         other => RequestError::refused(other),
     }
 }

@@ -71,6 +71,18 @@ impl Content {
         !matches!(self, Self::Sum(_) | Self::Count(_) | Self::Account(_))
     }
 
+    pub(super) fn spent(&self) -> u128 {
+        if let Self::Account(account) = self { BoundedCounter::spent(account) } else { 0 }
+    }
+
+    /// Returns the length of the user's data in this content.
+    pub(super) fn user_bytes(&self) -> usize {
+        match self {
+            Self::Value(value) | Self::Stamped(Stamped { value: Some(value), .. }) => value.len(),
+            _ => 0,
+        }
+    }
+
     /// Applies the rule of the type that has written `entries`.
     pub(super) fn garbage(entries: &[Dotted<Self>], is_settled: impl Fn(&Dot) -> bool) -> Vec<Dot> {
         let mut marks = Vec::new();

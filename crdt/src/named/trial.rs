@@ -16,7 +16,7 @@ use quorate_core::{DecodeError, RequestError, Wire as _};
 use super::Storable;
 use super::stored::{Content, Key};
 use super::view::{Whole, Written};
-use crate::dots::Dot;
+use crate::dots::{self, Dot};
 use crate::store::Dotted;
 
 /// A write that has not changed the store yet. No other local write may be made meanwhile.
@@ -71,6 +71,12 @@ impl Staged {
     #[must_use]
     pub const fn questions(&self) -> &Questions {
         &self.questions
+    }
+
+    /// Returns the last dot of the write.
+    pub(super) fn last_dot(&self) -> Dot {
+        let by = self.next_dot.by;
+        Dot { by, counter: dots::last(&self.written.dots, by) }
     }
 
     /// Makes the write, which is concurrent with all changes that peers have sent meanwhile.

@@ -12,14 +12,14 @@ use std::sync::Arc;
 use quorate_core::RequestError;
 
 use super::Storable;
-use super::changes::{Notification, Subscriber};
+use super::changes::{Notification, Size, Subscriber};
 use super::storable::malformed;
 use super::stored::{Content, Key};
 use super::trial::{self, Reader};
 use crate::crdt::Value as _;
 use crate::dots::{Context, Dot};
 use crate::kind::name_of_kind;
-use crate::store::{DeltaEntries, Entry, Store};
+use crate::store::{DeltaEntries, Dotted, Entries, Entry, Store};
 use crate::{BoundedCounter, Timestamp};
 
 /// The store of all values.
@@ -31,6 +31,8 @@ pub(super) struct View<T: Storable> {
     /// which a panic may have broken is decoded again.
     value: Option<T>,
     subscribers: Vec<Subscriber<T::Change>>,
+    /// The length of the user's data in the value. Current only while there are subscribers.
+    bytes: usize,
 }
 
 /// The part of a change that concerns one name.
@@ -70,7 +72,7 @@ pub(super) trait AnyView: Any + Send {
 
 impl<T: Storable> View<T> {
     pub(super) fn new(name: &str) -> Self {
-        Self { name: name.into(), value: None, subscribers: Vec::new() }
+        Self { name: name.into(), value: None, subscribers: Vec::new(), bytes: 0 }
     }
 
     pub(super) fn read<R>(
@@ -130,8 +132,10 @@ impl<T: Storable> View<T> {
             |value: &T| value.describe(value.store().entries().keys().cloned().collect());
         match guarded(|| self.read(whole, describe)) {
             Ok(content) => {
-                let entries = content.len();
-                let notification = subscriber.notification(content, entries);
+                let stored = self.stored(whole);
+                self.bytes = stored.map(|(key, entries)| user_bytes(key, entries)).sum();
+                let size = Size { entries: content.len(), bytes: self.bytes };
+                let notification = subscriber.notification(content, self.bytes, size);
                 self.subscribers.retain(Subscriber::is_open);
                 self.subscribers.push(subscriber);
                 notification
@@ -158,11 +162,18 @@ impl<T: Storable> View<T> {
         Ok(value)
     }
 
-    fn load(&self, whole: &Whole) -> Result<T, RequestError> {
+    /// Returns the keys of this value in `whole`, with their entries.
+    fn stored<'a>(
+        &self,
+        whole: &'a Whole,
+    ) -> impl Iterator<Item = (&'a Key, &'a Entries<Content>)> {
         let following = whole.entries().range(Key::first(&self.name, T::KIND)..);
-        let own = following.take_while(|(key, _)| key.name == self.name && key.kind == T::KIND);
+        following.take_while(|(key, _)| key.name == self.name && key.kind == T::KIND)
+    }
+
+    fn load(&self, whole: &Whole) -> Result<T, RequestError> {
         let mut typed = Vec::new();
-        for (key, entries) in own {
+        for (key, entries) in self.stored(whole) {
             for entry in entries {
                 typed.push(typed_entry::<T>(key, entry.dot, &entry.payload)?);
             }
@@ -212,11 +223,30 @@ impl<T: Storable> View<T> {
         let changes = value.describe(keys);
         let entries = value.store().entries().len();
         self.value = Some(value);
-        Ok(self
-            .subscribers
-            .iter_mut()
-            .map(|it| it.notification(changes.clone(), entries))
-            .collect())
+        if self.subscribers.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let bytes = self.measure(whole, difference);
+        let size = Size { entries, bytes: self.bytes };
+        let subscribers = self.subscribers.iter_mut();
+        Ok(subscribers.map(|it| it.notification(changes.clone(), bytes, size)).collect())
+    }
+
+    /// Updates the size of the value, and returns that of its changes. A change has a key with all
+    /// its concurrent values, and not only the new one.
+    fn measure(&mut self, whole: &Whole, difference: &Difference<'_>) -> usize {
+        let mut keys = BTreeSet::new();
+        for entry in difference.added.iter().filter(|entry| entry.key.kind == T::KIND) {
+            self.bytes += entry.key.element.len() + entry.payload.user_bytes();
+            keys.insert(&entry.key);
+        }
+        for entry in difference.removed.iter().filter(|entry| entry.key.kind == T::KIND) {
+            self.bytes -= entry.key.element.len() + entry.payload.user_bytes();
+            keys.insert(&entry.key);
+        }
+        // The change for a removed key still has that key.
+        keys.into_iter().map(|key| user_bytes(key, whole.get(key)).max(key.element.len())).sum()
     }
 }
 
@@ -239,6 +269,11 @@ impl<T: Storable> AnyView for View<T> {
         self.value.as_ref().is_some_and(|value| !value.store().entries().is_empty())
             || self.subscribers.iter().any(Subscriber::is_open)
     }
+}
+
+/// Returns the length of the user's data in the `entries` of one key.
+fn user_bytes(key: &Key, entries: &[Dotted<Content>]) -> usize {
+    entries.iter().map(|entry| key.element.len() + entry.payload.user_bytes()).sum()
 }
 
 fn typed_entry<T: Storable>(

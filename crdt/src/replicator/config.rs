@@ -20,8 +20,12 @@ pub struct Config {
     /// The nodes to talk to. `None`: all members. With fewer, for example in a star, this node
     /// removes no garbage.
     pub peers: Option<BTreeSet<NodeId>>,
-    /// Changes within this interval are sent as one batch. Default: 50 ms.
+    /// Changes within this interval are sent as one batch, unless they are
+    /// [flushed](crate::Replicator::flush). Default: 50 ms.
     pub sync_interval: Duration,
+    /// The longest time for which a write to `quorate::crdt::Replicated` waits for a second node.
+    /// It should exceed two round trips and two syncs. Default: 250 ms.
+    pub copy_timeout: Duration,
     /// After this time without a reply, a peer is asked whether the message was lost; the time
     /// doubles up to 10 s. After twice this time, nodes relay the changes of a silent author.
     /// Default: 500 ms.
@@ -70,6 +74,13 @@ pub enum WriteError {
     /// would have another one. Correct its implementation of `Wire`.
     #[error("an entry does not round-trip: check its `Wire` implementation")]
     Unreadable,
+    /// The write spends rights of a [`BoundedCounter`](crate::BoundedCounter), and the log may be
+    /// an old copy that has spent them already. Try again once the peers have answered.
+    #[error(
+        "no rights are spent after a start until the peers have confirmed that the log is no old \
+         copy: try again, or start the other members"
+    )]
+    Unconfirmed,
 }
 
 /// A notification of a [`Replicator`](crate::Replicator).
@@ -150,6 +161,7 @@ impl Config {
             members: members.into_iter().filter(|member| *member != node).collect(),
             peers: None,
             sync_interval: Duration::from_millis(50),
+            copy_timeout: Duration::from_millis(250),
             ack_timeout: Duration::from_millis(500),
             audit_interval: Duration::from_secs(60),
             max_buffered_bytes: 16 << 20,

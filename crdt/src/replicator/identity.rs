@@ -175,6 +175,7 @@ where
         let Check { logged_id, is_used_elsewhere, .. } = *check;
         let has_logged_id = store.id() == logged_id;
         self.identity = Identity::Confirmed;
+        self.is_log_confirmed = true;
         if !is_used_elsewhere {
             // The log is complete. The node continues under the logged id, after a gap.
             if !has_logged_id {
@@ -188,6 +189,16 @@ where
             self.switch_to_new_id();
         }
         self.plan_collection();
+    }
+
+    /// Allows spending once this node has caught up with a peer.
+    pub(super) fn confirm_log(&mut self) {
+        if matches!(&self.identity, Identity::Unconfirmed(check) if check.is_used_elsewhere) {
+            // The log is an old copy, and any other peer may have further spendings that it lacks.
+            self.is_log_confirmed = false;
+        } else if self.peers.is_empty() || self.peers.values().any(|peer| !peer.may_be_ahead()) {
+            self.is_log_confirmed = true;
+        }
     }
 
     /// Marks the oldest gaps of the current id as seen, so that digests stop growing.

@@ -141,6 +141,11 @@ impl Peer {
         self.view.as_ref().is_some_and(|view| !dots::intersects(dots, &view.pending))
     }
 
+    /// Returns whether the peer has yet to report, or has changes that this node lacks.
+    pub(super) fn may_be_ahead(&self) -> bool {
+        !self.is_current || self.view.as_ref().is_none_or(|view| !view.extra.is_empty())
+    }
+
     pub(super) const fn is_responsive(&self) -> bool {
         self.is_current && !self.is_silent
     }

@@ -8,8 +8,8 @@ use quorate_core::Wire;
 
 use super::recent::{self, RemovedEntry};
 use super::{Replicator, WriteError};
-use crate::dots::Context;
-use crate::store::Changes;
+use crate::dots::{self, Context, Dot};
+use crate::store::{Changes, Entry};
 use crate::{Crdt, Delta};
 
 /// A change that is ready for the log.
@@ -35,6 +35,7 @@ where
             let id = self.draw_id();
             self.value.store_mut().set_id(id);
         }
+        let counter_before = self.value.store().next_dot().counter - 1;
         let savepoint = self.value.store_mut().begin();
         let result = catch_unwind(AssertUnwindSafe(|| change(&mut self.value)));
         let Some(changes) = self.value.store_mut().end(savepoint) else {
@@ -54,7 +55,11 @@ where
                 for peer in self.peers.values_mut() {
                     peer.schedule_push(self.now + self.config.sync_interval);
                 }
+                // A write that only merges another copy has no dot of its own.
+                let counter = dots::last(&changes.new, id);
+                let is_own_change = counter > counter_before;
                 self.commit(changes, prepared);
+                self.covering_change = is_own_change.then_some(Dot { by: id, counter });
                 Ok(result)
             }
             // The write has panicked, was refused, or has changed nothing: roll it back.
@@ -92,6 +97,7 @@ where
     pub(super) fn commit(&mut self, changes: Changes<T::Key, T::Payload>, prepared: Prepared<T>) {
         let Changes { new, dots, removed, transient_keys } = changes;
         let Prepared { delta, added_hash, removed: removed_hashes } = prepared;
+        self.covering_change = None;
         self.value.observe(&delta.entries, &removed);
         let mut keys: BTreeSet<T::Key> = delta.entries.iter().map(|it| it.key.clone()).collect();
         keys.extend(removed.into_iter().map(|entry| entry.key));
@@ -140,6 +146,11 @@ where
         changes: &Changes<T::Key, T::Payload>,
     ) -> Result<Prepared<T>, WriteError> {
         let prepared = self.prepare(changes);
+        let may_spend = self.is_log_confirmed || self.peers.is_empty();
+        if !may_spend && spent::<T>(&prepared.delta.entries) > spent::<T>(&changes.removed) {
+            return Err(WriteError::Unconfirmed);
+        }
+
         let mut bytes = BytesMut::new();
         prepared.delta.encode(&mut bytes);
         self.check_sizes(&prepared.delta, bytes.len())?;
@@ -149,4 +160,9 @@ where
             Ok(_) | Err(_) => Err(WriteError::Unreadable),
         }
     }
+}
+
+/// Returns the rights that the writers of `entries` have used or given away.
+fn spent<T: Crdt>(entries: &[Entry<T::Key, T::Payload>]) -> u128 {
+    entries.iter().map(|entry| T::spent(&entry.payload)).fold(0, u128::saturating_add)
 }

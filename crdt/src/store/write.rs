@@ -126,6 +126,13 @@ impl<K: Clone + Ord, P: Clone + Ord> Store<K, P> {
         }
     }
 
+    /// Makes a change without an effect, whose dot follows all seen ones.
+    #[cfg(feature = "named")]
+    pub(crate) fn add_empty_change(&mut self) -> Dot {
+        self.ensure_id();
+        self.take_dot()
+    }
+
     /// Completes the removal of an entry that the caller has taken out of `entries`.
     fn unindex(&mut self, entry: Dotted<P>) {
         let Dotted { dot, payload } = entry;

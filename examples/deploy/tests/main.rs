@@ -17,7 +17,7 @@ use site::{NODES, Site};
 #[ignore = "campaign"]
 async fn a_backup_under_load_restores_every_write_from_before() {
     let mut site = Site::new(Some("require"));
-    site.bootstrap("found --config n1.toml").await;
+    site.bootstrap().await;
     let load = Load::start(&site.path("writer.toml"));
     load.progress().await;
     let before = load.acknowledged();
@@ -29,7 +29,7 @@ async fn a_backup_under_load_restores_every_write_from_before() {
         site.kill(id);
         fs::remove_dir_all(site.path(&format!("data{id}"))).unwrap();
     }
-    site.bootstrap("restore nightly --config n1.toml").await;
+    site.restore("nightly").await;
     // The other nodes have the state too.
     site.kill(1);
     let restored: u64 = site.poll("count writer.toml tea").await.trim().parse().unwrap();
@@ -41,7 +41,7 @@ async fn a_backup_under_load_restores_every_write_from_before() {
 #[ignore = "campaign"]
 async fn tls_is_turned_on_and_its_authority_replaced_without_a_failed_write() {
     let mut site = Site::new(None);
-    site.bootstrap("found --config n1.toml").await;
+    site.bootstrap().await;
     let plain = Load::start(&site.path("writer.toml"));
     site.roll("accept", &plain).await;
     site.write_client_settings(true);
@@ -75,7 +75,7 @@ async fn tls_is_turned_on_and_its_authority_replaced_without_a_failed_write() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_certificates_are_refused_counted_and_logged() {
     let mut site = Site::new(Some("require"));
-    site.bootstrap("found --config n1.toml").await;
+    site.bootstrap().await;
     site.quorate("certs --domain poll.example --nodes 1 --out other").await;
     let writer = site.read("writer.toml").replace("timeout = \"30s\"", "timeout = \"2s\"");
     let (plain, _) = writer.split_once("[tls]").unwrap();
@@ -93,7 +93,7 @@ async fn wrong_certificates_are_refused_counted_and_logged() {
     let status: serde_json::Value =
         serde_json::from_str(&site.quorate("status --json").await).unwrap();
     for counter in ["refused_connections", "refused_calls"] {
-        let nodes = status["nodes"].as_array().unwrap();
+        let nodes = status["parts"]["main"]["nodes"].as_array().unwrap();
         assert!(nodes.iter().any(|node| node["status"][counter] != 0), "{counter}: {status}");
     }
 
@@ -126,8 +126,8 @@ fn the_alert_rules_fire_for_stopped_nodes_and_for_waiting_work() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_unit_restarts_a_node_unless_it_needs_an_operator() {
-    let site = Site::new(None);
-    let is_restarted = || {
+    let mut site = Site::new(None);
+    let is_restarted = |site: &Site| {
         let code = site.exit_code("node n2.toml");
         assert_ne!(code, 0);
         !include_str!("../poll.service").contains(&format!("RestartPreventExitStatus={code}\n"))
@@ -135,10 +135,14 @@ async fn the_unit_restarts_a_node_unless_it_needs_an_operator() {
 
     // The directory cannot be made, as on a full disk.
     fs::write(site.path("data2"), "").unwrap();
-    assert!(is_restarted());
+    assert!(is_restarted(&site));
 
-    site.quorate("found --config n1.toml").await;
     fs::remove_file(site.path("data2")).unwrap();
+    site.bootstrap().await;
+    for id in NODES {
+        site.kill(id);
+    }
+    fs::remove_dir_all(site.path("data2")).unwrap();
     fs::rename(site.path("data1"), site.path("data2")).unwrap();
-    assert!(!is_restarted());
+    assert!(!is_restarted(&site));
 }

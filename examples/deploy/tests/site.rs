@@ -32,15 +32,23 @@ impl Site {
         site
     }
 
-    /// Prepares the first node with a command of `quorate`, starts all nodes, and adds the others.
-    pub(crate) async fn bootstrap(&mut self, prepare: &str) {
+    /// Starts all nodes, and founds their cluster.
+    pub(crate) async fn bootstrap(&mut self) {
         self.quorate("certs --domain poll.example --nodes 1,2,3 --out certs").await;
-        self.quorate(prepare).await;
         for id in NODES {
             self.start(id);
         }
-        for id in [2, 3] {
-            self.quorate(&format!("add {id} {}", self.ports.addresses()[id - 1])).await;
+        self.quorate("init").await;
+        self.wait_until_ready().await;
+    }
+
+    /// Restores the file `backup` for all nodes, and starts them.
+    pub(crate) async fn restore(&mut self, backup: &str) {
+        for id in NODES {
+            self.quorate(&format!("restore {backup} --config n{id}.toml")).await;
+        }
+        for id in NODES {
+            self.start(id);
         }
         self.wait_until_ready().await;
     }
@@ -85,7 +93,7 @@ impl Site {
     fn write_node_settings(&self, id: usize, stage: Option<&str>) {
         let addresses = self.ports.addresses();
         let mut text = format!(
-            "node = {id}\ndata = \"data{id}\"\nfounders = []\nclient_address = \"{}\"\n\
+            "node = {id}\ndata = \"data{id}\"\nclient_address = \"{}\"\n\
              election_timeout = \"500ms\"\nheartbeat_interval = \"50ms\"\n[peers]\n",
             addresses[id + 2]
         );

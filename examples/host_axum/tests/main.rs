@@ -37,21 +37,19 @@ fn nothing_is_lost_behind_nginx() {
 #[ignore = "campaign"]
 fn an_old_copy_is_rebuilt_on_the_port_of_the_server() {
     let mut site = Site::new(None);
-    for id in NODES {
-        site.start(id, true);
-    }
+    site.found();
     assert_monitored(&site);
 
     let poll = site.path("data/n3/poll");
     site.kill(3);
     copy_directory(&poll, &site.path("copy")).unwrap();
-    site.start(3, false);
+    site.start(3);
     assert_monitored(&site);
 
     site.kill(3);
     fs::remove_dir_all(&poll).unwrap();
     fs::rename(site.path("copy"), &poll).unwrap();
-    site.start(3, false);
+    site.start(3);
     let has_stopped = || match http::get(site.address(3), "/livez") {
         Err(answer) if answer.contains("start the node again") => Ok(()),
         other => Err(format!("{other:?}")),
@@ -59,15 +57,13 @@ fn an_old_copy_is_rebuilt_on_the_port_of_the_server() {
     wait::until(60, has_stopped).unwrap();
 
     site.kill(3);
-    site.start(3, false);
+    site.start(3);
     wait::until(60, || site.quorate("health")).unwrap();
     assert!(poll.join("set-aside-1").exists());
 }
 
 fn kill_and_restore(mut site: Site) {
-    for id in NODES {
-        site.start(id, true);
-    }
+    site.found();
     assert_monitored(&site);
 
     let load = Load::new(NODES.map(|id| site.address(id)));
@@ -75,7 +71,7 @@ fn kill_and_restore(mut site: Site) {
         for id in NODES {
             load.progress();
             site.kill(id);
-            site.start(id, false);
+            site.start(id);
         }
         load.progress();
     });
@@ -98,7 +94,7 @@ fn kill_and_restore(mut site: Site) {
         site.quorate(&format!("restore shop.bak --config n{id}.toml")).unwrap();
     }
     for id in NODES {
-        site.start(id, false);
+        site.start(id);
     }
     assert_monitored(&site);
     load.assert_kept(&before_backup);

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use quorate_harness::{Ports, Process, Signal};
+use quorate_harness::{Ports, Process, Signal, wait};
 use tempfile::TempDir;
 
 pub(crate) const NODES: [usize; 3] = [1, 2, 3];
@@ -41,10 +41,17 @@ impl Site {
         site
     }
 
-    pub(crate) fn start(&mut self, id: usize, bootstraps: bool) {
+    /// Starts all hosts, and founds their cluster.
+    pub(crate) fn found(&mut self) {
+        for id in NODES {
+            self.start(id);
+        }
+        wait::until(60, || self.quorate("init")).unwrap();
+    }
+
+    pub(crate) fn start(&mut self, id: usize) {
         let arguments = format!("n{id}.toml {}", self.own_address(id));
         let mut command = self.command(Path::new(SHOP), &arguments);
-        command.env("QUORATE_BOOTSTRAP", bootstraps.to_string());
         self.shops.insert(id, Process::spawn(&mut command).unwrap());
     }
 

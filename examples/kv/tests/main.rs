@@ -7,6 +7,7 @@ use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::Duration;
 
+use quorate::internal::{AdminClient, Security};
 use quorate_harness::Mount;
 use serde_json::Value;
 
@@ -213,10 +214,7 @@ fn a_node_that_cannot_start_prints_the_reason_and_changes_nothing() -> Result {
     other.clients.insert(1, cluster.clients[&1]);
     let message = other.start_error(1, &elsewhere)?;
     let address = cluster.clients[&1].to_string();
-    assert!(
-        message.contains("cannot listen for clients") && message.contains(&address),
-        "{message}"
-    );
+    assert!(message.contains("cannot listen at") && message.contains(&address), "{message}");
     assert!(!elsewhere.exists());
 
     // A running node uses the data.
@@ -224,7 +222,7 @@ fn a_node_that_cannot_start_prints_the_reason_and_changes_nothing() -> Result {
     other.peers.insert(2, cluster.peers[&2]);
     let message = other.start_error(1, &data)?;
     assert!(
-        message.contains(&data.display().to_string()) && message.contains("locked"),
+        message.contains(&data.display().to_string()) && message.contains("is in use"),
         "{message}"
     );
 
@@ -232,23 +230,15 @@ fn a_node_that_cannot_start_prints_the_reason_and_changes_nothing() -> Result {
     for id in 1..=3 {
         cluster.kill(id)?;
     }
-    let before = content(&data)?;
+    let part = data.join("main");
+    let before = content(&part)?;
     let message = other.start_error(2, &data)?;
     assert!(message.contains("has the data of n1, but this node is n2"), "{message}");
-    assert_eq!(content(&data)?, before);
-
-    // The data belongs to another cluster.
-    let message = Cluster::new(3)?.start_error(1, &data)?;
-    let address = cluster.peers[&2].to_string();
-    assert!(
-        message.contains("has the data of another cluster") && message.contains(&address),
-        "{message}"
-    );
-    assert_eq!(content(&data)?, before);
+    assert_eq!(content(&part)?, before);
 
     // The log is missing. The others fill the node, before it votes.
     for name in before.keys().filter(|name| name.ends_with(".wal")) {
-        fs::remove_file(data.join(name))?;
+        fs::remove_file(part.join(name))?;
     }
     (1..=3).try_for_each(|id| cluster.start_node(id))?;
     let mut tries = 0;
@@ -274,7 +264,8 @@ fn a_node_with_a_damaged_log_does_not_start() -> Result {
     }
     cluster.kill(1)?;
     let data = cluster.data(1);
-    let whole = content(&data)?;
+    let part = data.join("main");
+    let whole = content(&part)?;
     let name = "00000000000000000001.wal";
     let bytes = &whole[name];
     let used = bytes.iter().rposition(|byte| *byte != 0).ok_or("the log is empty")?;
@@ -282,19 +273,19 @@ fn a_node_with_a_damaged_log_does_not_start() -> Result {
     for at in (0..used - 400).step_by(61) {
         let mut damaged = bytes.clone();
         damaged[at] ^= 0x10;
-        fs::write(data.join(name), &damaged)?;
+        fs::write(part.join(name), &damaged)?;
         let message = cluster.start_error(1, &data)?;
         assert!(message.contains(&format!("corrupt: {name} at offset ")), "byte {at}: {message}");
         // The first 64 bytes are the header of the file, and belong to no record.
         assert!(at < 64 || message.contains(", record "), "byte {at}: {message}");
-        assert_eq!(fs::read(data.join(name))?, damaged, "the file was changed");
+        assert_eq!(fs::read(part.join(name))?, damaged, "the file was changed");
     }
-    fs::write(data.join(name), bytes)?;
+    fs::write(part.join(name), bytes)?;
 
     // A torn tail is cut off, and the node starts.
     let mut torn = bytes[..(used + 1).next_multiple_of(8)].to_vec();
     torn.extend([0xab; 20]);
-    fs::write(data.join(name), torn)?;
+    fs::write(part.join(name), torn)?;
     cluster.start_node(1)?;
     assert_eq!(cluster.get("key-19")?, "value");
     let message = cluster.children.log(1);
@@ -317,7 +308,7 @@ fn invalid_frames_of_clients_and_peers_are_counted_and_do_no_harm() -> Result {
         frame(16, 0x1234, 1),  // a wrong checksum
         b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n".to_vec(),
     ];
-    let before = cluster.status(1)?["bad_frames"].as_u64().ok_or("not a number")?;
+    let before = refused_connections(&cluster)?;
     for address in [cluster.clients[&1], cluster.peers[&1]] {
         for bytes in &invalid {
             let mut stream = TcpStream::connect(address)?;
@@ -327,9 +318,18 @@ fn invalid_frames_of_clients_and_peers_are_counted_and_do_no_harm() -> Result {
             _ = stream.read_to_end(&mut Vec::new());
         }
     }
-    assert_eq!(cluster.status(1)?["bad_frames"].as_u64(), Some(before + 6));
+    assert_eq!(refused_connections(&cluster)?, before + 6);
     assert_eq!(cluster.get("color")?, "red");
     Ok(())
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn refused_connections(cluster: &Cluster) -> Result<u64> {
+    let addresses = [cluster.peers[&1].to_string()];
+    let timeout = Duration::from_secs(20);
+    let admin = AdminClient::connect(&addresses, &Security::default(), None, timeout).await?;
+    let status = admin.statuses().await?.into_values().next().ok_or("there is no host")??;
+    Ok(status.refused)
 }
 
 #[test]

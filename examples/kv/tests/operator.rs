@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::Result;
 use crate::cluster::{Cluster, kv};
@@ -38,37 +38,28 @@ fn assert_fails(output: &Output, code: i32, words: &str) {
 }
 
 #[test]
-fn the_status_of_a_waiting_node_names_each_awaited_peer_with_the_reason() -> Result {
-    let mut cluster = Cluster::new(3)?;
-    cluster.start_node(1)?;
-    let mut other_founders = cluster.command(2, &cluster.data(2));
-    other_founders.args(["--founders", "n1,", "n2"]);
-    cluster.spawn(2, other_founders)?;
-    let reasons = [
-        "n2 has the founders [n1, n2]".to_owned(),
-        format!("n3 cannot be reached at {}", cluster.peers[&3]),
-    ];
-    let status = status_once(&cluster, 1, |status| {
-        reasons.iter().all(|reason| status["peer_problems"].to_string().contains(reason))
-    })?;
-    assert_eq!(status["waits_for"], json!([2, 3]));
-    assert_eq!(status.get("identity"), None);
+fn a_node_beyond_loopback_needs_consent() -> Result {
+    let cluster = Cluster::new(1)?;
+    let peers = format!("1={}", cluster.peers[&1]);
+    let words = ["node", "--id", "1", "--peers", &peers, "--client", "0.0.0.0:0", "--data"];
+    assert_fails(&kv().args(words).arg(cluster.data(1)).output()?, 1, "trusts_network");
     Ok(())
 }
 
 #[test]
-fn an_operator_founds_a_cluster_adds_nodes_and_forces_a_removal() -> Result {
+fn an_operator_adds_nodes_and_forces_a_removal() -> Result {
     let mut cluster = Cluster::new(3)?;
-    assert!(on_folder(&cluster, 1, &["found"]).status()?.success());
-    assert_fails(&on_folder(&cluster, 1, &["found"]).output()?, 1, "already has the data");
-    for id in 1..=3 {
+    let others = cluster.peers.split_off(&2);
+    cluster.start_node(1)?;
+    cluster.peers.extend(others);
+    for id in 2..=3 {
         let client = cluster.clients[&id].to_string();
-        cluster.spawn(id, on_folder(&cluster, id, &["node", "--joins", "--client", &client]))?;
+        cluster.spawn(id, on_folder(&cluster, id, &["node", "--client", &client]))?;
     }
     let first = format!(" {}, ", cluster.clients[&1]);
     let at_first = |words: &[&str]| kv().args(words).args(["--endpoints", &first]).output();
-    for node in ["n2", "3"] {
-        let output = at_first(&["add", node, "--patience", "60"])?;
+    for (node, id) in [("n2", 2), ("3", 3)] {
+        let output = at_first(&["add", node, &cluster.peers[&id].to_string(), "--patience", "60"])?;
         assert!(output.status.success(), "{output:?}");
     }
     cluster.put("color", "red")?;

@@ -64,7 +64,7 @@ async fn a_log_without_any_readable_record_names_a_remedy_that_works() {
     let mut stage = stopped_after_one_saga().await;
     fs::write(segment(&stage.config.data), "").unwrap();
     let refused = start(&stage).await.unwrap_err().to_string();
-    assert!(refused.contains("only copy, start once with `accept_lost_records`"), "{refused}");
+    assert!(refused.contains("without a host with `accept_lost_records`"), "{refused}");
 
     stage.config.accept_lost_records = true;
     let refused = describe(&start(&stage).await.unwrap_err());

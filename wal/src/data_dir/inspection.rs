@@ -15,8 +15,10 @@ pub(super) struct Inspection {
 /// The problems after a step, each with its remedy.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Findings {
-    /// Why a log refuses writes, unless its disk is full.
-    pub(super) stall: Option<String>,
+    /// The file that a log has lost, so that it refuses writes.
+    pub(super) deletion: Option<String>,
+    /// For each log, the number of its failed writes at the step before the last one.
+    old_drops: Vec<u64>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -34,15 +36,15 @@ impl Inspection {
         let mut findings = Findings::default();
 
         for (log, progress) in logs.iter().zip(&mut self.logs) {
+            findings.old_drops.push(progress.drops);
+            progress.drops = log.shared().state.lock().drops;
+
             if let Some(file) = log.check_presence() {
-                findings.stall = Some(format!(
+                findings.deletion = Some(format!(
                     "the log file {file} or the data directory was deleted, moved or replaced, so \
                      this node acknowledges no writes, and {RESTART_LOSES_DATA}"
                 ));
                 continue;
-            }
-            if let Some(stall) = progress.find_missing_resource(log) {
-                findings.stall.get_or_insert(stall);
             }
             if let Some(damage) = progress.scrub(log) {
                 findings.warnings.push(format!(
@@ -54,7 +56,7 @@ impl Inspection {
         }
 
         let has_no_owner = matches!(not_found_as_none(directory.disk.open(OWNER)), Ok(None));
-        if has_no_owner && findings.stall.is_none() {
+        if has_no_owner && findings.deletion.is_none() {
             let warning =
                 format!("the data directory was deleted or moved, so {RESTART_LOSES_DATA}");
             findings.warnings.insert(0, warning);
@@ -63,23 +65,29 @@ impl Inspection {
     }
 }
 
-impl LogProgress {
-    /// Returns why the log has failed to create a segment since the last step. Its core treats that
-    /// like a full disk.
-    fn find_missing_resource<D: Disk>(&mut self, log: &Wal<D>) -> Option<String> {
-        let state = log.shared().state.lock();
-        let has_new_drops = state.drops > self.drops;
-        self.drops = state.drops;
-
-        match &state.last_drop {
-            Some(WriteError::NoSegment { source }) if has_new_drops => Some(format!(
-                "the log cannot create its next file, so writes wait: {source}; if the process is \
-                 out of file handles, raise its limit (`ulimit -n`)"
-            )),
-            _ => None,
+impl Findings {
+    /// Returns why one of the `logs` has recently failed to create a segment. Its core treats that
+    /// like a full disk. The first failed write must name the cause, so this awaits no step.
+    pub(super) fn missing_resource<D: Disk>(&self, logs: &[Wal<D>]) -> Option<String> {
+        // A deletion fails writes in the same way.
+        if self.deletion.is_some() {
+            return None;
         }
+        logs.iter().enumerate().find_map(|(at, log)| {
+            let state = log.shared().state.lock();
+            let has_new_drops = state.drops > self.old_drops.get(at).copied().unwrap_or(0);
+            match &state.last_drop {
+                Some(WriteError::NoSegment { source }) if has_new_drops => Some(format!(
+                    "the log cannot create its next file, so writes wait: {source}; if the process \
+                     is out of file handles, raise its limit (`ulimit -n`)"
+                )),
+                _ => None,
+            }
+        })
     }
+}
 
+impl LogProgress {
     /// Verifies the next segment if it is due. Returns a corruption that is still in the log.
     fn scrub<D: Disk>(&mut self, log: &Wal<D>) -> Option<Damage> {
         if self.pause > 0 {

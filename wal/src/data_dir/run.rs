@@ -2,6 +2,7 @@
 
 mod claims;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::{Condvar, Mutex};
 use quorate_core::witness::Claim;
-use quorate_core::{Disk, SplitMix64};
+use quorate_core::{Disk, NodeId, SplitMix64};
 
 use super::DataDir;
 use super::history::{History, Positions, Start, reaches, run_id};
@@ -84,6 +85,8 @@ pub(super) struct State<D: Disk> {
     /// Whether the start of this run is durable.
     is_recorded: bool,
     has_had_session: bool,
+    /// The nodes whose memory this run has compared with the directory.
+    checked_by: BTreeSet<NodeId>,
     findings: Findings,
     /// The files of an old copy, until an operator has deleted them.
     set_aside: Option<SetAside>,
@@ -173,6 +176,7 @@ impl<D: Disk> Run<D> {
             is_ending: false,
             is_recorded: false,
             has_had_session: false,
+            checked_by: BTreeSet::new(),
             findings: Findings::default(),
             set_aside: None,
             save_error: None,
@@ -272,12 +276,23 @@ impl<D: Disk> Run<D> {
     pub fn impairment(&self) -> Option<String> {
         let state = self.state.lock();
         let rollback = state.notes.rollback.map(|rollback| self.describe(rollback));
-        rollback.or_else(|| state.findings.stall.clone())
+        rollback.or_else(|| state.stall())
     }
 
     /// Returns whether the logs refuse writes for a reason other than a full disk.
     pub fn is_stalled(&self) -> bool {
-        self.state.lock().findings.stall.is_some()
+        self.state.lock().stall().is_some()
+    }
+
+    /// Returns why a log cannot create its next file, such as a lack of file handles.
+    pub fn missing_resource(&self) -> Option<String> {
+        let state = self.state.lock();
+        state.findings.missing_resource(&state.logs)
+    }
+
+    /// Returns whether this run has checked a claim from any other node than `own`.
+    pub fn is_checked_by_peer_of(&self, own: NodeId) -> bool {
+        self.state.lock().checked_by.iter().any(|node| *node != own)
     }
 
     /// Returns all problems with their remedies, the gravest first.
@@ -287,7 +302,7 @@ impl<D: Disk> Run<D> {
         warnings.extend(state.findings.warnings.iter().cloned());
 
         // A deleted directory explains this error already.
-        if let Some(error) = state.save_error.as_ref().filter(|_| state.findings.stall.is_none()) {
+        if let Some(error) = state.save_error.as_ref().filter(|_| state.stall().is_none()) {
             warnings.push(format!(
                 "the file HISTORY cannot be saved, so an old copy of a directory may go unnoticed: \
                  {error}"
@@ -357,6 +372,13 @@ impl<D: Disk> Run<D> {
             state.is_dirty = true;
             self.changed.notify_one();
         }
+    }
+}
+
+impl<D: Disk> State<D> {
+    /// Returns why a log refuses writes, unless its disk is full.
+    fn stall(&self) -> Option<String> {
+        self.findings.deletion.clone().or_else(|| self.findings.missing_resource(&self.logs))
     }
 }
 

@@ -134,6 +134,7 @@ const NAMED_FILES: &[&str] = &[
     "host.recover",
     "PEERS",
     "REGROW",
+    "REJECTED",
     "RESTORE.logs",
     "RESTORE.state",
     "RESTORE.new",

@@ -36,7 +36,7 @@ impl Adapter for Objects {
         }
         let bucket = Bucket::open(store.clone(), Config::default()).await?;
 
-        let config = HostConfig::new(arguments.node(), "trips", arguments.peers());
+        let config = HostConfig::new(arguments.node(), "trips", arguments.config().peers);
         let storages = bucket.storages("trips", Generation(1));
         let host = Host::builder(config).storage(storages).start().await?;
         let sagas = Workflows::on(&host, "sagas", workflows::functions()).await?;

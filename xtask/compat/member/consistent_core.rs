@@ -16,7 +16,7 @@ impl Adapter for Keys {
     async fn start(arguments: &Arguments) -> Result<Self> {
         let core = match arguments.part() {
             Some((host, name)) => ConsistentCore::on(host, name).await?,
-            None => ConsistentCore::start(arguments.raft_config()).await?,
+            None => ConsistentCore::start(arguments.config()).await?,
         };
         Ok(Self { core })
     }

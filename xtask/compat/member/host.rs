@@ -3,28 +3,21 @@
 use std::fs::{self, File};
 use std::sync::OnceLock;
 
-use quorate::{Host, HostConfig};
+use quorate::Host;
 
 use crate::adapter::Result;
 use crate::arguments::Arguments;
 
 /// Starts the host of this process, after a recovery or a restore if the arguments ask for one.
 pub(crate) async fn start(arguments: &Arguments) -> Result {
-    let mut peers = arguments.peers();
-    peers.retain(|peer, _| arguments.joins || arguments.founders.contains(&peer.0));
-    let mut config = HostConfig::new(arguments.node(), &arguments.data, peers);
-    config.bootstrap = arguments.bootstrap && !arguments.joins;
-    if arguments.main_part {
-        config.main_part = Some(arguments.entry_points[0].clone());
+    let config = arguments.config();
+    if arguments.accept_lost_records {
+        let name = match &arguments.entry_points[..] {
+            [first, _, ..] => first,
+            _ => &arguments.part_name,
+        };
+        Host::builder(config.clone()).recover(None, &[name])?;
     }
-
-    let name = match &arguments.entry_points[..] {
-        [first, _, ..] => first,
-        _ => &arguments.part_name,
-    };
-    let part = config.parts.entry(name.clone()).or_default();
-    part.accept_lost_records = arguments.accept_lost_records;
-
     if arguments.recover {
         Host::builder(config.clone()).recover(Some(arguments.node()), &[])?;
     }

@@ -104,11 +104,14 @@ async fn start(entry_point: &str, arguments: &Arguments) -> Result<Box<dyn Servi
 
 /// Recovers or restores the directory of a handle without a host, if the arguments ask for that.
 fn repair(arguments: &Arguments) -> Result {
+    if arguments.accept_lost_records {
+        quorate::Host::builder(arguments.config()).recover(None, &["main"])?;
+    }
     if arguments.recover && arguments.entry_points != ["replica"] {
-        quorate::recover_alone(&arguments.raft_config())?;
+        quorate::recover_alone(&arguments.config())?;
     }
     if let Some(backup) = &arguments.restore {
-        quorate::restore(&arguments.raft_config(), std::fs::File::open(backup)?)?;
+        quorate::restore(&arguments.config(), std::fs::File::open(backup)?)?;
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ pub(crate) struct Nested(pub(crate) Node<Patches>);
 
 impl Adapter for Nested {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        Ok(Self(Node::<Patches>::start(arguments.raft_config()).await?))
+        Ok(Self(Node::<Patches>::start(arguments.config()).await?))
     }
 
     async fn write(&self, key: &str, value: Option<&str>) -> Result {

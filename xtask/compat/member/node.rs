@@ -13,7 +13,7 @@ impl Adapter for InMemory {
     async fn start(arguments: &Arguments) -> Result<Self> {
         let node = match arguments.part() {
             Some((host, name)) => Node::<Table>::on(host, name).await?,
-            None => Node::<Table>::start(arguments.raft_config()).await?,
+            None => Node::<Table>::start(arguments.config()).await?,
         };
         Ok(Self(node))
     }

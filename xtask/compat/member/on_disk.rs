@@ -14,7 +14,7 @@ impl Adapter for OnRedb {
     async fn start(arguments: &Arguments) -> Result<Self> {
         Ok(Self(match arguments.part() {
             Some((host, name)) => Node::<OnDisk<Pairs>>::on_disk(host, name, Redb::new()).await?,
-            None => Node::<OnDisk<Pairs>>::start_on(arguments.raft_config(), Redb::new()).await?,
+            None => Node::<OnDisk<Pairs>>::start_on(arguments.config(), Redb::new()).await?,
         }))
     }
 

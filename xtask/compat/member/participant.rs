@@ -16,9 +16,9 @@ impl Adapter for Copies {
     async fn start(arguments: &Arguments) -> Result<Self> {
         let participant = match arguments.part() {
             Some((host, name)) => Participant::on(host, name).await?,
-            None => Participant::start(arguments.core_config()).await?,
+            None => Participant::start(arguments.config()).await?,
         };
-        Ok(Self { participant, nodes: arguments.peers().into_keys().collect() })
+        Ok(Self { participant, nodes: arguments.config().peers.into_keys().collect() })
     }
 
     async fn write(&self, key: &str, value: Option<&str>) -> Result {

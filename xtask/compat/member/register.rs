@@ -12,7 +12,7 @@ impl Adapter for OneValue {
     async fn start(arguments: &Arguments) -> Result<Self> {
         Ok(Self(match arguments.part() {
             Some((host, name)) => Register::on(host, name).await?,
-            None => Register::start(arguments.core_config()).await?,
+            None => Register::start(arguments.config()).await?,
         }))
     }
 

@@ -29,7 +29,7 @@ impl Adapter for Log {
             config.replica.max_lag = Duration::from_secs(3);
         };
 
-        let config = arguments.core_config();
+        let config = arguments.config();
         let replica = match arguments.part() {
             Some((host, name)) => Replica::on_with(host, name, tune).await?,
             None if arguments.recover => Replica::recover(config, tune).await?,

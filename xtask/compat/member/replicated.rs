@@ -16,7 +16,7 @@ impl Adapter for Map {
     async fn start(arguments: &Arguments) -> Result<Self> {
         let node = match arguments.part() {
             Some((host, name)) => Replicated::on(host, name).await?,
-            None => Replicated::start(arguments.core_config()).await?,
+            None => Replicated::start(arguments.config()).await?,
         };
         let map = node.value("table");
         Ok(Self { node, map })
@@ -30,7 +30,7 @@ impl Adapter for Map {
         });
         written.await?;
 
-        // So far, only the disk of this node has the write.
+        // A write also succeeds if no peer has stored it.
         Ok(self.node.flush().await?)
     }
 

@@ -13,8 +13,8 @@ pub(crate) struct Ranges(pub(crate) Shards<Cell>);
 
 impl Adapter for Ranges {
     async fn start(arguments: &Arguments) -> Result<Self> {
-        let tune = |config: &mut quorate::Config| config.max_range_bytes = 2000;
-        let mut config = arguments.raft_config();
+        let tune = |config: &mut quorate::Tuning| config.max_range_bytes = 2000;
+        let mut config = arguments.config();
         tune(&mut config);
 
         let layout = Layout::ordered();

@@ -19,7 +19,7 @@ impl Adapter for Quorums {
 
         let store = match arguments.part() {
             Some((host, name)) => Store::on_with(host, name, tune).await?,
-            None => Store::start_with(arguments.core_config(), tune).await?,
+            None => Store::start_with(arguments.config(), tune).await?,
         };
         Ok(Self(store))
     }

@@ -15,7 +15,7 @@ impl Adapter for Queues {
     async fn start(arguments: &Arguments) -> Result<Self> {
         let queue = match arguments.part() {
             Some((host, name)) => WorkQueue::on(host, name).await?,
-            None => WorkQueue::start(arguments.raft_config()).await?,
+            None => WorkQueue::start(arguments.config()).await?,
         };
         Ok(Self(queue.with_visibility_timeout(VISIBILITY_TIMEOUT)))
     }

@@ -78,8 +78,7 @@ struct Service {
 impl Service {
     async fn start(directory: &Path, ports: &Ports) -> Self {
         let address = ports.addresses()[0];
-        let mut config = HostConfig::new(NodeId(1), directory, [(NodeId(1), address)]);
-        config.bootstrap = directory.read_dir().unwrap().next().is_none();
+        let config = HostConfig::new(NodeId(1), directory, [(NodeId(1), address)]);
         let host = Host::start(config).await.unwrap();
         let client_of = |part: &str| {
             let mut config = ClientConfig::new([address]);

@@ -106,15 +106,10 @@ fn settings_of_transports_are_valid_or_refused() {
 fn settings_of_nodes_are_valid_or_refused() {
     let files = json!({"domain": "d", "authorities": "a", "certificate": "c", "key": "k"});
     let required = json!({"node": 1, "data": "d", "peers": {"1": ADDRESS}, "tls": files});
-    let mut host = quorate::host::Config::new(N1, "d", [(N1, ADDRESS)]);
-    host.tls = Some(quorate::TlsConfig::new("d", "a", "c", "k"));
     let mut node = quorate::Config::new(N1, "d", [(N1, ADDRESS)]);
-    node.tls = host.tls.clone();
-    let mut parts = quorate::HostConfig::new(N1, "d", [(N1, ADDRESS)]);
-    parts.tls = host.tls.clone();
+    node.tls = Some(quorate::TlsConfig::new("d", "a", "c", "k"));
+    node.founding = quorate::host::Founding::ByInit;
 
-    check(required.clone(), parts, drop);
-    check(required.clone(), host, drop);
     check(required, node, drop);
     check(json!({"addresses": [ADDRESS]}), quorate::ClientConfig::new([ADDRESS]), drop);
     check(json!({"ranges": {"hashed": 4}}), quorate_shards::Layout::hashed(4), drop);

@@ -6,11 +6,14 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
+use quorate::internal::TrialFrame;
 use quorate_core::{Instant, NodeId, Wire as _};
 use quorate_crdt::named::{Named, Storable};
-use quorate_crdt::{BoundedCounter, CausalLog, Config, Crdt as _, Delta, GCounter, LwwMap, LwwRegister, MvRegister, OrMap, OrSet, PnCounter, Replicator, RwSet, Timestamp};
+use quorate_crdt::{
+    BoundedCounter, CausalLog, Config, Crdt as _, Delta, GCounter, LwwMap, LwwRegister, MvRegister,
+    OrMap, OrSet, PnCounter, Replicator, RwSet, Timestamp,
+};
 use quorate_fuzz::check_decoder;
-use quorate::internal::TrialFrame;
 
 fuzz_target!(|input: &[u8]| {
     check_decoder::<Delta<Named>>(input, 128);

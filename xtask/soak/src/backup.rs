@@ -30,7 +30,7 @@ pub(crate) async fn take_and_restore(
     let span = cluster.retry("a backup", take).await?;
 
     let addresses = cluster.free_addresses();
-    let settings = site.configure(RESTORED, &BTreeMap::from([(RESTORED, addresses)]), &[])?;
+    let settings = site.configure(RESTORED, &BTreeMap::from([(RESTORED, addresses)]))?;
     quorate::restore(&Config::from_file(&settings)?, File::open(&path)?)?;
     let mut process = cluster.processes.spawn(RESTORED.0, &mut site.command(&settings)?)?;
     let client = Client::new(site.target, site.client_config(Right::Reader, &[addresses.clients]))?;

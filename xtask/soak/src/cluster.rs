@@ -24,8 +24,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the founders.
-    pub(crate) fn found(site: Site) -> Outcome<Self> {
+    /// Starts the first members, and founds their cluster.
+    pub(crate) async fn found(site: Site) -> Outcome<Self> {
         let mut cluster = Self {
             processes: Nodes::new(&site.root),
             site,
@@ -35,8 +35,11 @@ impl Cluster {
         };
         let founders = Vec::from_iter((0..MEMBERS).map(|_| cluster.enroll()));
         for &node in &founders {
-            cluster.start_with(node, &founders)?;
+            cluster.start(node)?;
         }
+
+        let addresses = cluster.client_addresses(&founders);
+        cluster.retry("`init`", async |it| it.site.operate(&addresses, &["init"]).await).await?;
         Ok(cluster)
     }
 
@@ -49,7 +52,8 @@ impl Cluster {
     }
 
     pub(crate) fn start(&mut self, node: NodeId) -> Outcome<()> {
-        self.start_with(node, &[])
+        let settings = self.site.configure(node, &self.members)?;
+        Ok(self.processes.start(node.0, &mut self.site.command(&settings)?)?)
     }
 
     /// Kills all of `nodes` before it waits for one of them.
@@ -116,7 +120,7 @@ impl Cluster {
 
     /// Starts a process of `node`, whose end is no failure.
     pub(crate) fn spawn(&self, node: NodeId) -> Outcome<Process> {
-        let settings = self.site.configure(node, &self.members, &[])?;
+        let settings = self.site.configure(node, &self.members)?;
         Ok(self.processes.spawn(node.0, &mut self.site.command(&settings)?)?)
     }
 
@@ -180,11 +184,6 @@ impl Cluster {
             self.check_handle(&Client::new(config)?).await?;
         }
         Ok(())
-    }
-
-    fn start_with(&mut self, node: NodeId, founders: &[NodeId]) -> Outcome<()> {
-        let settings = self.site.configure(node, &self.members, founders)?;
-        Ok(self.processes.start(node.0, &mut self.site.command(&settings)?)?)
     }
 
     async fn check_handle(&self, admin: &Client<()>) -> Outcome<()> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, future};
 
 use quorate::crdt::Replicated;
-use quorate::{Config, Host, HostConfig, Node, StopError};
+use quorate::{Config, Host, HostConfig, Node, StopError, Tuning};
 use quorate_redb::Redb;
 use quorate_shards::{Layout, Shards};
 
@@ -81,11 +81,11 @@ async fn watch_node(node: &Node<Registers>) -> Result<(), StopError> {
     }
 }
 
-const fn tune_node(config: &mut Config) {
+const fn tune_node(config: &mut Tuning) {
     config.check_interval = CHECK_INTERVAL;
 }
 
-const fn tune_shards(config: &mut Config) {
+const fn tune_shards(config: &mut Tuning) {
     config.max_range_bytes = MAX_RANGE_BYTES;
     config.replace_after = REPLACE_AFTER;
 }

@@ -62,7 +62,7 @@ pub(crate) async fn soak(
 
 impl Run {
     async fn start(site: Site, seed: u64) -> Outcome<Self> {
-        let mut cluster = Cluster::found(site.clone())?;
+        let mut cluster = Cluster::found(site.clone()).await?;
         cluster.await_health().await?;
         let addresses = cluster.client_addresses(&cluster.members());
         let plan = Plan { addresses, tallies: cluster.tally_addresses(), first_long_key: 0 };

@@ -44,17 +44,14 @@ impl Site {
         &self,
         node: NodeId,
         members: &BTreeMap<NodeId, Addresses>,
-        founders: &[NodeId],
     ) -> Outcome<PathBuf> {
         let path = self.root.join(format!("{node}.toml"));
         let clients = members[&node].clients;
         let mut text = format!("node = {}\ndata = {:?}\n", node.0, self.data(node));
         if self.target == Target::Host {
-            writeln!(text, "bootstrap = {}", !founders.is_empty())?;
             fs::write(path.with_extension(TALLY_EXTENSION), clients.to_string())?;
         } else {
-            let founders = Vec::from_iter(founders.iter().map(|founder| founder.0));
-            writeln!(text, "founders = {founders:?}\nclient_address = \"{clients}\"")?;
+            writeln!(text, "client_address = \"{clients}\"")?;
         }
 
         writeln!(text, "\n[peers]")?;
@@ -108,7 +105,7 @@ impl Site {
     pub(crate) fn raft_directories(&self, node: NodeId) -> Vec<PathBuf> {
         let data = self.data(node);
         match self.target {
-            Target::Node | Target::Shards => vec![data],
+            Target::Node | Target::Shards => vec![data.join("main")],
             Target::Host => vec![data.join(SHARDS_PART), data.join(NODE_PART)],
         }
     }

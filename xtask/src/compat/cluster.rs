@@ -9,7 +9,7 @@ use quorate_harness::postgres::Server;
 use quorate_harness::{Nodes, Ports, Signal, wait};
 use serde::Deserialize;
 
-use super::entry_point::{EntryPoint, KV, Kind};
+use super::entry_point::{EntryPoint, Kind};
 use super::files;
 use super::program::Program;
 
@@ -172,13 +172,7 @@ impl<'a> Cluster<'a> {
 
     /// Asks a node to add `node` to the members.
     pub(super) fn add(&self, node: u64) -> Result<(), String> {
-        let id = node.to_string();
-        if self.entry_point == KV {
-            // It takes the address from its peers.
-            self.insist(&["add", &id])?;
-        } else {
-            self.insist(&["add", &id, &self.peer_address(node)])?;
-        }
+        self.insist(&["add", &node.to_string(), &self.peer_address(node)])?;
         Ok(())
     }
 
@@ -206,19 +200,16 @@ impl<'a> Cluster<'a> {
             Some(server) => command.arg(server.url("postgres")),
             None => command.arg(self.data(node)),
         };
-        if id <= FOUNDERS_MAX {
-            let founders = self.ports.range(..=FOUNDERS_MAX).map(|(peer, _)| peer.to_string());
-            command.args(["--founders", &Vec::from_iter(founders).join(",")]);
-        } else {
-            command.arg("--joins");
+        if program.build.release.is_some() {
+            command.args(["--founders", "1,2,3"]);
         }
         command
     }
 
-    /// Lists the address of each node. The process `node` takes the place of `id`.
+    /// Lists the founders and the nodes up to `id`. The process `node` takes the place of `id`.
     fn peers(&self, node: u64, id: u64) -> String {
         let mut peers = Vec::new();
-        for peer in self.ports.keys().filter(|peer| **peer != CLONE) {
+        for peer in self.ports.keys().filter(|peer| **peer <= id.max(FOUNDERS_MAX)) {
             let process = if *peer == id { node } else { *peer };
             peers.push(format!("{peer}={}", self.peer_address(process)));
         }

@@ -17,8 +17,6 @@ pub(super) struct Program<'a> {
     pub(super) hosting: Hosting,
     /// The entry points of a host that has several.
     pub(super) parts: &'a [&'a str],
-    /// Whether the first of `parts` is the `main_part`.
-    pub(super) has_main_part: bool,
 }
 
 /// The way in which a program starts its handle.
@@ -28,14 +26,14 @@ pub(super) enum Hosting {
     Alone,
     /// On a host that has the directory and the port of the node.
     Hosted,
-    /// Like `Hosted`, with `bootstrap`.
+    /// Like `Hosted`, and the host may found a cluster.
     Bootstrapping,
 }
 
 impl<'a> Program<'a> {
     /// Returns the program that starts its handle without a host.
     pub(super) const fn new(entry_point: EntryPoint, build: &'a Build) -> Self {
-        Self { entry_point, build, hosting: Hosting::Alone, parts: &[], has_main_part: false }
+        Self { entry_point, build, hosting: Hosting::Alone, parts: &[] }
     }
 
     /// Returns this program for the first start of a cluster.
@@ -58,9 +56,6 @@ impl<'a> Program<'a> {
                 [] => command.arg(self.entry_point.name),
                 parts => command.arg(parts.join(",")),
             };
-            if self.has_main_part {
-                command.arg("--main-part");
-            }
             match self.hosting {
                 Hosting::Alone => {}
                 Hosting::Hosted => _ = command.arg("--on-host"),

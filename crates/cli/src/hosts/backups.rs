@@ -7,10 +7,10 @@ use std::thread;
 
 use bytesize::ByteSize;
 use futures::io::AllowStdIo;
-use quorate::Host;
 use quorate::host::{BackupInfo, verify_backup};
 use quorate::internal::Place;
 use quorate::quorate_core::Disk as _;
+use quorate::{ClusterId, Host};
 use serde_json::json;
 
 use super::{Hosts, check_others_stopped, names};
@@ -35,7 +35,9 @@ impl Hosts {
         }
         let file = std::path::absolute(file)?;
         let directory = file.parent().unwrap_or(&file);
-        let mut partial = tempfile::Builder::new().suffix(".partial").tempfile_in(directory)?;
+        let partial = tempfile::Builder::new().suffix(".partial").tempfile_in(directory);
+        let mut partial = partial
+            .map_err(|error| format!("cannot write {}: {}", file.display(), error.kind()))?;
 
         // Returning early deletes the unfinished file.
         let info = tokio::select! {
@@ -84,7 +86,7 @@ pub(crate) async fn restore(
     seekable: Option<File>,
     is_forced: bool,
 ) -> Outcome {
-    let config = node.host_config()?;
+    let config = node.config()?;
     let id = config.node;
     if !is_forced {
         // Running peers would replace the restored data with their own.
@@ -109,7 +111,7 @@ pub(crate) async fn restore(
     Ok(report)
 }
 
-fn report(verb: &str, BackupInfo { time, parts, omissions, .. }: BackupInfo) -> Report {
+fn report(verb: &str, BackupInfo { time, identity, parts, omissions, .. }: BackupInfo) -> Report {
     let date = date_of(time);
     let mut text = format!("{verb} a backup that was taken at {date}");
     for (name, bytes) in &parts {
@@ -118,7 +120,15 @@ fn report(verb: &str, BackupInfo { time, parts, omissions, .. }: BackupInfo) -> 
     for omission in &omissions {
         text += &format!("\nit lacks {omission}");
     }
-    Report::good(text, json!({ "time": date, "parts": parts, "omissions": omissions }))
+
+    let json = json!({
+        "cluster": identity.map(|identity| ClusterId(identity).to_string()),
+        "time": date,
+        "bytes": parts.values().sum::<u64>(),
+        "parts": parts,
+        "omissions": omissions,
+    });
+    Report::good(text, json)
 }
 
 impl<A: Write, B: Write> Write for Tee<A, B> {

@@ -19,7 +19,20 @@ impl Hosts {
         let overview = self.overview().await?;
         let mut problems = overview.failures();
         problems.extend(overview.warnings());
-        Ok(overview.report(problems))
+        let mut report = overview.report(problems);
+
+        // Each part with Raft gets a table of its own, with the roles and the lags.
+        let parts = overview.parts().into_iter().map(|(_, part)| part);
+        let with_raft = parts.filter(|part| RAFT_KINDS.contains(&&*part.kind));
+        let with_raft: BTreeMap<&str, &PartStatus> = with_raft.map(|it| (&*it.name, it)).collect();
+        let configs = Vec::from_iter(with_raft.values().map(|part| self.config_of(part)));
+        let details = try_join_all(configs.iter().map(crate::status::run)).await?;
+        for (name, detail) in with_raft.keys().zip(details) {
+            report.text = format!("{}\n\n{name}: {}", report.text.trim_end(), detail.text);
+            report.json["parts"][name] = detail.json;
+            report.is_good &= detail.is_good;
+        }
+        Ok(report)
     }
 
     /// Unlike `status`, this passes in spite of warnings.
@@ -29,7 +42,7 @@ impl Hosts {
     }
 
     /// Judges the parts with Raft by their progress, and the others by their readiness.
-    pub(crate) async fn can_stop(self, config: ClientConfig, node: NodeId) -> Outcome {
+    pub(crate) async fn can_stop(self, node: NodeId) -> Outcome {
         let overview = self.overview().await?;
         let own = overview.0.get(&node).ok_or_else(|| format!("{node} is not a member"))?;
         let own = own.as_ref().map_err(|why| format!("{node} does not answer: {why}"))?;
@@ -37,7 +50,7 @@ impl Hosts {
         let parts = own.parts.iter().filter(|part| part.members.contains(&node));
         let objections = try_join_all(parts.map(async |part| {
             let objection = if RAFT_KINDS.contains(&&*part.kind) {
-                can_stop::objection(&config_of(&config, part), node).await?
+                can_stop::objection(&self.config_of(part), node).await?
             } else {
                 overview
                     .unready_member(part, node)
@@ -49,21 +62,16 @@ impl Hosts {
     }
 
     /// Returns the settings for a client of the only selected part that is sharded.
-    pub(crate) async fn sharded_part(self, config: ClientConfig) -> Outcome<ClientConfig> {
-        self.only_part(config, &["shards"], "sharded").await
+    pub(crate) async fn sharded_part(self) -> Outcome<ClientConfig> {
+        self.only_part(&["shards"], "sharded").await
     }
 
     /// Returns the settings for a client of the only selected part that has Raft.
-    pub(super) async fn raft_part(self, config: ClientConfig) -> Outcome<ClientConfig> {
-        self.only_part(config, &RAFT_KINDS, "replicated by Raft").await
+    pub(super) async fn raft_part(self) -> Outcome<ClientConfig> {
+        self.only_part(&RAFT_KINDS, "replicated by Raft").await
     }
 
-    async fn only_part(
-        self,
-        config: ClientConfig,
-        kinds: &[&str],
-        property: &str,
-    ) -> Outcome<ClientConfig> {
+    async fn only_part(self, kinds: &[&str], property: &str) -> Outcome<ClientConfig> {
         let overview = self.overview().await?;
         let parts = overview.parts().into_iter().map(|(_, part)| part);
         let mut parts = parts.filter(|part| kinds.contains(&&*part.kind));
@@ -72,7 +80,7 @@ impl Hosts {
         if parts.any(|part| part.name != first.name) {
             return Err(format!("several parts are {property}: pass --part").into());
         }
-        Ok(config_of(&config, first))
+        Ok(self.config_of(first))
     }
 
     async fn overview(&self) -> Outcome<Overview> {
@@ -83,16 +91,12 @@ impl Hosts {
         }
         Ok(overview)
     }
-}
 
-fn config_of(hosts: &ClientConfig, part: &PartStatus) -> ClientConfig {
-    let mut config = hosts.clone();
-    if config.part.is_none() {
-        // Without a part, `identity` names the cluster of the hosts, which is checked already.
-        config.identity = None;
+    fn config_of(&self, part: &PartStatus) -> ClientConfig {
+        let mut config = self.config.clone();
+        config.part = Some(part.name.clone());
+        config
     }
-    config.part = Some(part.name.clone());
-    config
 }
 
 impl Overview {

@@ -18,7 +18,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-use crate::running::{Caller, Config, Environment, Running, Status, Verdict};
+use crate::running::{Caller, CoreConfig, Environment, Running, Status, Verdict};
+use crate::server::config::name_with_ids;
+use crate::server::{Config, Host};
 
 /// A linearizable value of type `T` that every node can read and change, without a leader. The
 /// handle is cheap to clone.
@@ -30,8 +32,9 @@ use crate::running::{Caller, Config, Environment, Running, Status, Verdict};
 /// rebuilt. Replace a corrupt directory with an empty one, but only while all other nodes have
 /// theirs.
 ///
-/// If a majority has lost its directories, start these nodes once with
-/// [`accept_lost_records`](Config::accept_lost_records). They copy the newest remaining value.
+/// If a majority has lost its directories, run `quorate recover --part NAME` or
+/// [`recover`](crate::host::HostBuilder::recover) at these nodes. They copy the newest remaining
+/// value.
 ///
 /// During a rolling upgrade, a write is refused if a connected peer with another
 /// [version](Config::program) could not read it. Peers that are down are not asked.
@@ -116,11 +119,13 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         config: Config,
         tune: impl FnOnce(&mut paxos::Config),
     ) -> Result<Self, StartError> {
-        let settings = Self::settings(&config, tune);
-        Self::launch(config, settings).await
+        Host::start_private(config, None, |host, name| async move {
+            Self::on_with(&host, name, tune).await
+        })
+        .await
     }
 
-    fn settings(config: &Config, tune: impl FnOnce(&mut paxos::Config)) -> paxos::Config {
+    fn settings(config: &CoreConfig, tune: impl FnOnce(&mut paxos::Config)) -> paxos::Config {
         let mut settings = paxos::Config::new(config.node);
         settings.max_requests = config.max_requests;
         settings.max_outputs = settings.max_outputs.max(config.max_requests.saturating_mul(2));
@@ -129,7 +134,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         settings
     }
 
-    async fn launch(mut config: Config, settings: paxos::Config) -> Result<Self, StartError> {
+    async fn launch(mut config: CoreConfig, settings: paxos::Config) -> Result<Self, StartError> {
         if settings.max_value_bytes > VALUE_BYTES_MAX {
             let reason = format!("a message has room for {VALUE_BYTES_MAX} bytes");
             return Err(StartError::Invalid { key: "max_value_bytes", reason });
@@ -139,7 +144,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         config.has_trials = true;
         config.on_rollback = OnRollback::Rebuild;
         config.fork_remedy = Some(FORK_REMEDY);
-        let protocol = config.name_with_peers("register");
+        let protocol = name_with_ids("register", &config.peers.keys().copied().collect());
         let running = Running::start_anywhere(config, &protocol, move |boot| {
             boot.reject_former_directories()?;
             let voters = Majority::new(boot.config.peers.keys().copied())?;
@@ -248,9 +253,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
 
     async fn prepare_write(&self, value: T) -> Result<Bytes, RequestError> {
         // A write to a deleted log never ends. It would block the reads that rescue the value.
-        if let Some(impairment) = self.running.impairment() {
-            return Err(RequestError::refused(impairment));
-        }
+        self.running.environment().check_log()?;
 
         let bytes = quorate_codec::encode(&value).map_err(RequestError::refused)?;
         if bytes.len() > self.max_value_bytes {
@@ -374,8 +377,8 @@ fn value_of<T: Serialize + DeserializeOwned + Send>(state: &State) -> Result<T, 
 const VALUE_BYTES_MAX: usize = 7 << 20;
 
 const LOST_QUORUM: &str = "a majority of the voters has empty directories: bring one of them back, \
-                           or start these nodes once with `accept_lost_records`, which may lose \
+                           or run `quorate recover --part` at these nodes, which may lose \
                            the last writes";
 
-const FORK_REMEDY: &str = "empty all directories but the one whose value is to continue, and start \
-                           all nodes once with `accept_lost_records`";
+const FORK_REMEDY: &str = "empty all directories but the one whose value is to continue, and run \
+                           `quorate recover --part` at all nodes";

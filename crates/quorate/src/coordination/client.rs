@@ -51,7 +51,7 @@ use crate::{ClientConfig, ConfigError};
 ///     // Usually in another process, with the addresses of all members.
 ///     let client = Client::new(ClientConfig::new(address))?;
 ///     let lock = client.lock("nightly report").await?;
-///     assert!(client.txn(Txn::under(&lock).put("report/state", "sent")).await?.succeeded);
+///     client.txn(Txn::under(&lock).put("report/state", "sent")).await?;
 ///     lock.unlock().await?;
 ///
 ///     client.stop().await;

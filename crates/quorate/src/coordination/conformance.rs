@@ -90,6 +90,22 @@ fn the_commands_for_restores_and_new_queues_keep_their_bytes() {
     check::<Store>(&state);
 }
 
+#[test]
+fn the_locks_of_a_transaction_and_the_first_revision_keep_their_bytes() {
+    check::<Command>(
+        b"\x81\xa3Txn\x83\xa5first\x82\xa4when\x90\xa4then\x90\xa9otherwise\x90\
+          \xa5locks\x91\x83\xa4name\xc4\x01n\xa7created\x02\xa5lease\x05",
+    );
+    check::<Refused>(b"\x81\xa8LockLost\xc4\x01n");
+
+    let mut store = Store::default();
+    let time = std::time::UNIX_EPOCH + Duration::from_micros(7);
+    crate::StateMachine::after_time_change(&mut store, time);
+    let state = encode_value(&store).unwrap();
+    assert!(state.ends_with(b"\xa8began_at\x07"), "{state:?}");
+    check::<Store>(&state);
+}
+
 #[track_caller]
 pub(crate) fn check_query<S: Machine, Q: Query<S>>(name: &str, request: &[u8], answer: &[u8]) {
     assert_eq!(Q::NAME, name);

@@ -13,15 +13,17 @@ use crate::coordination::expiry::SharedAges;
 use crate::coordination::keys::copy;
 use crate::coordination::link::{Link, Member};
 use crate::coordination::process::{Process, TTL};
-use crate::coordination::store::TTL_MIN;
+use crate::coordination::store::{TTL_MIN, restore_node_with_leases};
 use crate::coordination::waiters::Waiters;
 use crate::coordination::{
     Applied, Candidate, Command, Failed, KeyValue, Keys, Lease, LeaseId, Lock, Refused, Store, Txn,
-    Watch, Watches, queries, restore_with_leases,
+    Watch, Watches, queries,
 };
+use crate::engine::admin::backup::restore_node;
+use crate::engine::config::NodeConfig;
 use crate::engine::node::part::attach;
-use crate::engine::server::part::{BeforeStop, Restore, open_part_with};
-use crate::{Config, Host, Node, StartError};
+use crate::engine::server::part::{BeforeStop, Restore, open_part_with, start_private};
+use crate::{Host, Node, StartError, Tuning};
 
 /// The member of a small consistent store in this process. It is cheap to clone.
 ///
@@ -56,10 +58,9 @@ use crate::{Config, Host, Node, StartError};
 /// microseconds, so fencing tokens keep increasing as long as that clock is right. Resumed watches
 /// fail as compacted. A running `Client` fails with `OtherCluster`, and must be recreated.
 ///
-/// If you instead empty all directories and bootstrap again, revisions restart at 1, and other
-/// servers refuse the new fencing tokens. Restoring any backup raises the tokens again, even a
-/// backup of the new, empty cluster. Lease ids are random, so the new cluster refuses writes under
-/// old locks.
+/// A new cluster also begins at the time in microseconds, by the clocks of a majority. So if you
+/// empty all directories and bootstrap again, the new fencing tokens exceed the former ones. Lease
+/// ids are random, so the new cluster refuses writes under old locks.
 ///
 /// # Examples
 ///
@@ -95,8 +96,8 @@ pub struct ConsistentCore {
 
 impl ConsistentCore {
     /// Starts a node and the task for its leases under any executor, as [`Node::start`]
-    /// does. Requests wait until a majority of the members runs. With a
-    /// [`client_address`](Config::client_address), the member also answers each [`Client`].
+    /// does. Requests wait until a majority of the members runs. The member also answers each
+    /// [`Client`].
     ///
     /// Lease renewals are ordinary requests to this node. Do not lower its `max_command_bytes`, and
     /// keep fewer than `max_requests` requests open. With the default ttl, a node that stays at
@@ -107,8 +108,8 @@ impl ConsistentCore {
     /// See [`StartError`].
     ///
     /// [`Client`]: super::Client
-    pub async fn start(config: Config) -> Result<Self, StartError> {
-        start_member(config).await
+    pub async fn start(config: crate::Config) -> Result<Self, StartError> {
+        start_private(config, |host, name| async move { Self::on(&host, name).await }).await
     }
 
     /// Like [`start`](Self::start), as the part `name` of `host`: see [`crate::Node::on`].
@@ -129,9 +130,9 @@ impl ConsistentCore {
     pub async fn on_with(
         host: &Host,
         name: &str,
-        tune: impl FnOnce(&mut Config) + Send,
+        tune: impl FnOnce(&mut Tuning) + Send,
     ) -> Result<Self, StartError> {
-        Self::open(host, name, tune, |config, backup| crate::restore(config, backup)).await
+        Self::open(host, name, tune, |config, backup| restore_node(config, backup)).await
     }
 
     /// Like [`on_with`](Self::on_with), but a restore of the host keeps the leases and their keys,
@@ -143,15 +144,16 @@ impl ConsistentCore {
     pub async fn on_keeping_leases(
         host: &Host,
         name: &str,
-        tune: impl FnOnce(&mut Config) + Send,
+        tune: impl FnOnce(&mut Tuning) + Send,
     ) -> Result<Self, StartError> {
-        Self::open(host, name, tune, |config, backup| restore_with_leases(config, backup)).await
+        Self::open(host, name, tune, |config, backup| restore_node_with_leases(config, backup))
+            .await
     }
 
     async fn open(
         host: &Host,
         name: &str,
-        tune: impl FnOnce(&mut Config) + Send,
+        tune: impl FnOnce(&mut Tuning) + Send,
         restore: Restore,
     ) -> Result<Self, StartError> {
         let (opening, config) =
@@ -167,10 +169,14 @@ impl ConsistentCore {
         Ok(Self { node: attach(core.node, opening, Some(end_leases)).await?, ..core })
     }
 
-    /// Makes the member of `node`, on any runtime or in virtual time. The future is its task: poll
-    /// it until it ends. It renews the leases of this process, ends those of failed processes, and
+    /// Makes the member of `node`. The future is its task, which renews
+    /// the leases of this process, ends those of failed processes, and
     /// wakes watches.
-    pub fn over(node: Node<Store>, timer: impl Timer) -> (Self, impl Future<Output = ()> + Send) {
+    #[doc(hidden)]
+    pub fn of_node(
+        node: Node<Store>,
+        timer: impl Timer,
+    ) -> (Self, impl Future<Output = ()> + Send) {
         queries::serve(&node);
         let ages = SharedAges::default();
         let member = Member {
@@ -243,7 +249,7 @@ impl ConsistentCore {
     }
 
     /// Runs a transaction once, even if the leader changes meanwhile. A false condition is no
-    /// error: see [`Applied::succeeded`].
+    /// error: see [`Applied::succeeded`]. A [lost lock](Txn::under) is one.
     ///
     /// # Errors
     ///
@@ -374,10 +380,10 @@ impl fmt::Debug for ConsistentCore {
 }
 
 /// The box keeps the code of the future, with the codec of the store, out of the user's build.
-fn start_member(config: Config) -> BoxFuture<'static, Result<ConsistentCore, StartError>> {
+fn start_member(config: NodeConfig) -> BoxFuture<'static, Result<ConsistentCore, StartError>> {
     Box::pin(async {
         let runtime = config.runtime().clone();
-        let (core, task) = ConsistentCore::over(Node::start(config).await?, runtime.clone());
+        let (core, task) = ConsistentCore::of_node(Node::launch(config).await?, runtime.clone());
         runtime.spawn(task);
         Ok(core)
     })

@@ -94,6 +94,10 @@ pub enum Refused {
         /// The limit for all levels together.
         max: usize,
     },
+    /// A transaction runs [under](super::Txn::under) the lock with this name, and its holder has
+    /// lost that lock.
+    #[error("the lock \"{}\" is lost: take it again", .0.escape_ascii())]
+    LockLost(Bytes),
 }
 
 impl Failed {

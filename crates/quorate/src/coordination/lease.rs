@@ -4,13 +4,13 @@ use std::convert::Infallible;
 use std::fmt;
 use std::sync::Weak;
 
-use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::Shared;
 use quorate_clocks::{Generation, Revision};
 
 use crate::WriteError;
 use crate::coordination::process::Process;
+use crate::coordination::store::Ticket;
 use crate::coordination::{Command, Failed, LeaseId, Refused, Txn};
 
 /// Keeps keys in the store while this process runs and reaches a majority. Dropping it revokes it,
@@ -80,7 +80,7 @@ pub(crate) type Revoked = oneshot::Sender<Result<(), Failed>>;
 /// # Examples
 ///
 /// ```
-/// use quorate::coordination::Txn;
+/// use quorate::coordination::{Refused, Txn};
 ///
 /// # use quorate::coordination::ConsistentCore;
 /// # use quorate::{Config, NodeId};
@@ -92,11 +92,11 @@ pub(crate) type Revoked = oneshot::Sender<Result<(), Failed>>;
 /// let lock = core.lock("report").await?;
 /// let first_token = lock.token();
 /// let write = Txn::under(&lock).put("report/state", "sent");
-/// assert!(core.txn(write.clone()).await?.succeeded);
+/// core.txn(write.clone()).await?;
 /// lock.unlock().await?;
 ///
 /// // The store refuses a late write of the former holder, and the next one has a greater token.
-/// assert!(!core.txn(write).await?.succeeded);
+/// assert_eq!(core.txn(write).await, Err(Refused::LockLost("report".into()).into()));
 /// let lock = core.lock("report").await?;
 /// assert!(lock.token().0 > first_token.0);
 /// # core.stop().await;
@@ -107,8 +107,7 @@ pub(crate) type Revoked = oneshot::Sender<Result<(), Failed>>;
 #[must_use = "dropping a lock unlocks it"]
 pub struct Lock {
     pub(crate) lease: Lease,
-    pub(crate) key: Bytes,
-    pub(crate) token: Generation,
+    pub(crate) ticket: Ticket,
 }
 
 impl Lease {
@@ -167,7 +166,7 @@ impl Lock {
     #[must_use]
     #[doc(alias = "fencing token")]
     pub const fn token(&self) -> Generation {
-        self.token
+        Generation(self.ticket.created.0)
     }
 
     /// Waits until the lock is lost.

@@ -133,7 +133,7 @@ impl Query<Store> for AwaitChanges {
     type Answer = Result<Page<Change>, Refused>;
 
     fn run(self, store: &Store) -> Self::Answer {
-        let first = self.start().min(Revision(store.revision().0 + 1));
+        let first = store.past_first_jump(self.start()).min(Revision(store.revision().0 + 1));
         let last = store.revision().min(Revision(first.0 + REVISIONS_MAX - 1));
         let changes = store.changes_between(&self.keys, first, last, self.skipped)?;
         let (mut items, rest) = fill_page(changes, Change::bytes);

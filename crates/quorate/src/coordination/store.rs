@@ -34,14 +34,18 @@ use crate::StateMachine;
 use crate::coordination::{
     Applied, Command, Done, Due, KeyValue, KeyValueRef, Keys, LeaseId, Leases, Limits, Refused,
 };
+pub(crate) use restore::restore_node_with_leases;
 
 /// The replicated state of each member. [`Node::read`](crate::Node::read) and the other reads of
 /// a node pass it to a closure.
 ///
 /// The store numbers its states with *revisions*. An empty store is at revision 1, and each command
-/// that changes a key creates the next one. Recent revisions stay readable in the *history* until
-/// *compaction* drops them. Deleted keys stay there too, and slow down scans of their range. A
-/// compaction delays requests in proportion to the changes that it drops.
+/// that changes a key creates the next one. Before the first write of a new cluster, the revision
+/// jumps to the time in microseconds, so that it exceeds those of all earlier clusters.
+///
+/// Recent revisions stay readable in the *history* until *compaction* drops them. Deleted keys stay
+/// there too, and slow down scans of their range. A compaction delays requests in proportion to the
+/// changes that it drops.
 ///
 /// A clone shares the keys and values, and takes only microseconds, so snapshots do not delay
 /// requests. Do the same for a long scan: return a clone from the closure, and scan it on another
@@ -99,6 +103,8 @@ pub struct Store {
     trimmed: Option<Revision>,
     /// Tells the next `after_restore` to keep the leases. Set by `restore_with_leases`.
     keeps_leases: bool,
+    /// The revision to which the empty store of a new cluster has jumped.
+    began_at: Option<Revision>,
 }
 
 impl Store {
@@ -225,6 +231,8 @@ impl StateMachine for Store {
     type Command = Command;
     type Answer = Result<Applied, Refused>;
 
+    const NEEDS_START_TIME: bool = true;
+
     fn apply(&mut self, command: Command) -> Self::Answer {
         let results = match command {
             Command::Txn(txn) => return self.apply_txn(txn),
@@ -308,5 +316,10 @@ impl StateMachine for Store {
     /// microseconds is greater than all of them.
     fn after_restore(&mut self, time: SystemTime) {
         self.skip_lost_revisions(time);
+    }
+
+    /// Raises the revision of an unused store, because this cluster may replace an earlier one.
+    fn after_time_change(&mut self, time: SystemTime) {
+        self.skip_earlier_clusters(time);
     }
 }

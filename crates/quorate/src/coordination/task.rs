@@ -13,7 +13,6 @@ use futures::future::{FutureExt as _, Shared, pending};
 use futures::select_biased;
 use futures::stream::StreamExt as _;
 use parking_lot::Mutex;
-use quorate_clocks::Generation;
 use quorate_core::{Instant, Timer};
 
 use crate::WriteError;
@@ -21,7 +20,7 @@ use crate::coordination::lease::Revoked;
 use crate::coordination::link::{Link, Member};
 use crate::coordination::process::Process;
 use crate::coordination::queue::{Turn, wait_in_queue};
-use crate::coordination::store::{Ticket, lock_key};
+use crate::coordination::store::Ticket;
 use crate::coordination::{Command, Done, Failed, Lease, LeaseId, Lock, Refused, Store};
 
 /// A request for a lock, or for a lease without one.
@@ -210,10 +209,8 @@ impl<T: Timer> Task<T> {
         // `_held` is dropped with this future, which ends `lost`.
         let (_held, lost) = oneshot::channel();
         let lease = Lease { id, process: self.process.clone(), lost: lost.shared(), release };
-        let key = lock_key(&ticket.name, id);
-        let token = Generation(ticket.created.0);
         let Some(waiting) = caller.take() else { return };
-        _ = waiting.send(Ok(Lock { lease, key, token }));
+        _ = waiting.send(Ok(Lock { lease, ticket: ticket.clone() }));
 
         if is_lock {
             // A command may delete the key, and so take the lock away.

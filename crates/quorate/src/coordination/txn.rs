@@ -3,13 +3,12 @@
 
 mod check;
 
-use std::cmp::Ordering;
-
 use bytes::Bytes;
 use quorate_clocks::Revision;
 use serde::{Deserialize, Serialize};
 
 use crate::coordination::keys::copy;
+use crate::coordination::store::Ticket;
 use crate::coordination::{Compare, Keys, LeaseId, Lock};
 
 /// Operations that run together, in one revision, if all conditions are true.
@@ -41,6 +40,9 @@ use crate::coordination::{Compare, Keys, LeaseId, Lock};
 pub struct Txn {
     first: Branch,
     otherwise: Vec<Branch>,
+    /// The locks that must be held, also those of nested transactions and of other branches.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) locks: Vec<Ticket>,
 }
 
 /// Operations that run if all conditions in `when` are true.
@@ -82,16 +84,14 @@ impl Txn {
         Self::default()
     }
 
-    /// Makes a transaction that succeeds only while `lock` is held. The store decides this, so it
-    /// is also safe in a process that was suspended.
+    /// Makes a transaction that runs only while `lock` is held. The store decides this, so it is
+    /// also safe in a process that was suspended.
     ///
-    /// A lost lock is a false condition, and no error: check [`succeeded`](super::Applied). The
-    /// transaction in [`otherwise`](Self::otherwise) then runs, so guard its writes by `under`,
-    /// too.
+    /// If the lock is lost, the store refuses the transaction as
+    /// [`LockLost`](super::Refused::LockLost), and no branch runs. The same holds for a transaction
+    /// that contains this one.
     pub fn under(lock: &Lock) -> Self {
-        let created = Compare::created(&lock.key, Ordering::Equal, Revision(lock.token().0));
-        let leased = Compare::lease(&lock.key, Ordering::Equal, Some(lock.lease.id()));
-        Self::new().when(created).when(leased)
+        Self { locks: vec![lock.ticket.clone()], ..Self::new() }
     }
 
     /// Adds a condition. Up to 128 conditions of all branches together may be on ranges.
@@ -176,13 +176,15 @@ impl Txn {
     /// assert_eq!(store.get(b"size").unwrap().value, "9");
     /// # Ok::<(), quorate::coordination::Refused>(())
     /// ```
-    pub fn nest(self, inner: Self) -> Self {
+    pub fn nest(mut self, mut inner: Self) -> Self {
+        self.locks.append(&mut inner.locks);
         self.then(Operation::Nested(Box::new(inner)))
     }
 
     /// Runs `other` instead, with its own conditions, if a condition of this transaction is false.
     /// The transaction has then not [`succeeded`](super::Applied::succeeded).
-    pub fn otherwise(mut self, other: Self) -> Self {
+    pub fn otherwise(mut self, mut other: Self) -> Self {
+        self.locks.append(&mut other.locks);
         self.otherwise.extend(other.into_branches());
         self
     }

@@ -45,9 +45,9 @@ use crate::{Client, ReadError};
 ///
 /// // The first answer has the present entries, and each further one has changes.
 /// let mut watch = core.watch(Keys::prefix("settings/"));
-/// assert_eq!(watch.next().await?.to_string(), "2 put settings/color=red");
+/// assert!(watch.next().await?.to_string().ends_with("put settings/color=red"));
 /// core.delete("settings/color").await?;
-/// assert_eq!(watch.next().await?.to_string(), "3 delete settings/color");
+/// assert!(watch.next().await?.to_string().ends_with("delete settings/color"));
 /// # core.stop().await;
 /// # Ok(())
 /// # }
@@ -303,7 +303,7 @@ fn read_changes(
     };
     // `first` may be ahead of this copy, if the caller got it from another member. Then read an
     // empty range, and wait. `advance` keeps the caller's position, so nothing is returned twice.
-    let first = first.min(Revision(newest.0 + 1));
+    let first = store.past_first_jump(first).min(Revision(newest.0 + 1));
     let revision = newest.min(Revision(first.0.saturating_add(REVISIONS_MAX - 1)));
     let changes = store.changes_until(keys, first, revision)?;
     let is_up_to_date = changes.is_empty() && revision == newest;

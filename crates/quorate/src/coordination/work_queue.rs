@@ -28,16 +28,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, MutexGuard};
 
+use crate::engine::config::NodeConfig;
+use crate::engine::server::part::start_private;
 use crate::engine::values;
 use crate::internal::{attach, open_part};
 use crate::server::Opening;
-use crate::{ClientConfig, Config, ConfigError, Host, Node, StartError};
+use crate::{ClientConfig, ConfigError, Host, Node, StartError, Tuning};
 
 pub use self::command::{QueueAction, QueueAnswer, QueueCommand};
 pub use self::error::QueueError;
 pub use self::job::{DeadLetter, JobId, Receipt, Received};
 pub use self::limits::{QueueLimits, QueueStats};
-use self::link::{Link, Member, Route, keep_up};
+use self::link::{Link, Route, keep_up};
 use self::queries::{DeadLetters, Names, Stats};
 pub use self::store::QueueStore;
 
@@ -63,14 +65,13 @@ struct Receivers {
 
 impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
     /// Starts a member under any executor, as [`Node::start`] does, and returns the queue
-    /// `default`. With a [`client_address`](Config::client_address), other processes can
-    /// [`remote`](Self::remote).
+    /// `default`. Other processes can use [`remote`](Self::remote).
     ///
     /// # Errors
     ///
     /// See [`StartError`].
-    pub async fn start(config: Config) -> Result<Self, StartError> {
-        Ok(Self::at(start_member(config).await?, DEFAULT_NAME))
+    pub async fn start(config: crate::Config) -> Result<Self, StartError> {
+        start_private(config, |host, name| async move { Self::on(&host, name).await }).await
     }
 
     /// Like [`start`](Self::start), as the part `name` of `host`: see [`crate::Node::on`].
@@ -90,7 +91,7 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
     pub async fn on_with(
         host: &Host,
         name: &str,
-        tune: impl FnOnce(&mut Config) + Send,
+        tune: impl FnOnce(&mut Tuning) + Send,
     ) -> Result<Self, StartError> {
         let (opening, config) = open_part(host, name, "work-queue", tune).await?;
         Ok(Self::at(start_part(opening, config).await?, DEFAULT_NAME))
@@ -108,14 +109,16 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
         Ok(Self::at(Link::new(route, Arc::new(ambient_runtime().clone())), DEFAULT_NAME))
     }
 
-    /// Makes the member of `node`, on any runtime or in virtual time. The future ends timeouts and
-    /// delays: poll it until it ends, with the node or with the last handle.
-    pub fn over(
+    /// Makes the member of a node that a test drives. The future ends timeouts and delays.
+    #[doc(hidden)]
+    pub fn of_node(
         node: Node<QueueStore>,
         timer: impl Timer + 'static,
     ) -> (Self, BoxFuture<'static, ()>) {
-        let (link, task) = link_to(node, timer);
-        (Self::at(link, DEFAULT_NAME), task)
+        queries::serve(&node);
+        let timer = Arc::new(timer);
+        let task = Box::pin(keep_up(node.clone(), Arc::clone(&timer)));
+        (Self::at(Link::new(Route::Member(node), timer), DEFAULT_NAME), task)
     }
 
     /// Returns another queue of the same cluster, with the default timeout and no delay. A queue
@@ -467,40 +470,20 @@ impl<T> fmt::Debug for WorkQueue<T> {
 }
 
 /// The box keeps the code of the future, with the codec of the store, out of the user's build.
-fn start_member(config: Config) -> BoxFuture<'static, Result<Arc<Link>, StartError>> {
-    Box::pin(async {
-        let runtime = config.runtime().clone();
-        let (link, task) = link_to(Node::start(config).await?, runtime.clone());
-        runtime.spawn(task);
-        Ok(link)
-    })
-}
-
 fn start_part(
     opening: Opening,
-    config: Config,
+    config: NodeConfig,
 ) -> BoxFuture<'static, Result<Arc<Link>, StartError>> {
     Box::pin(async {
         let runtime = Arc::new(config.runtime().clone());
-        let node = Node::start(config).await?;
+        let node = Node::launch(config).await?;
         queries::serve(&node);
 
         // A part serves its clients without a handle too, so this task ends only with the node.
         runtime.spawn(keep_up(node.clone(), Arc::clone(&runtime)));
-        let member = Member::without_task(attach(node, opening, None).await?);
+        let member = attach(node, opening, None).await?;
         Ok(Link::new(Route::Member(member), runtime))
     })
-}
-
-/// Makes the member of `node`. Returns the link to it, and its task.
-fn link_to(
-    node: Node<QueueStore>,
-    timer: impl Timer + 'static,
-) -> (Arc<Link>, BoxFuture<'static, ()>) {
-    queries::serve(&node);
-    let timer = Arc::new(timer);
-    let (member, task) = Member::new(node, Arc::clone(&timer));
-    (Link::new(Route::Member(member), timer), task)
 }
 
 fn decode_job<T: Serialize + DeserializeOwned + Send>(

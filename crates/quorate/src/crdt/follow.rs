@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_core::{Certainty as _, RequestError};
+use quorate_core::{Certainty as _, NodeId, RequestError};
 use quorate_crdt::Timestamp;
 use quorate_membership::cluster::Changes;
 use quorate_membership::{Change, Cluster};
@@ -13,9 +13,9 @@ use super::{Replicated, service};
 
 impl Replicated {
     /// Adds each member of `cluster` that has also called this method, with the same
-    /// [`Config::cluster`](crate::host::Config::cluster), until `cluster` is dropped. A node then
-    /// needs only itself among its peers. With the address `0.0.0.0:PORT`, it announces the IP
-    /// address of `cluster`.
+    /// [`Config::cluster`](crate::host::Config::cluster), until `cluster` is dropped. A new node
+    /// needs itself and one member among its peers. With the address `0.0.0.0:PORT`, it announces
+    /// the IP address of `cluster`.
     ///
     /// A member that fails or leaves stays a member here, so ids must survive restarts. Use
     /// [`remove_member`](Self::remove_member) for one that is gone for good. Only
@@ -62,6 +62,19 @@ impl Replicated {
 
     async fn list_announced(&self, node: u64, address: &str) -> Result<(), RequestError> {
         self.check_address(address)?;
+        let removed = service::read(&self.running, |core, service| {
+            // Until it is a member, a node does not know which nodes were removed.
+            let removed = core.read_named(members::NAME, members::removed).unwrap_or_default();
+            (!service.is_outsider).then_some(removed)
+        });
+        let removed = removed.await?.ok_or_else(|| RequestError::not_ready("it is no member"))?;
+        if removed.contains(&NodeId(node)) {
+            return Ok(());
+        }
+
+        let part = self.running.environment().part();
+        part.list_host(NodeId(node), address).await.map_err(RequestError::not_ready)?;
+
         let listing = Listing::Added(address.to_owned());
         let change = move |members: &mut Members| {
             if members.get(&node).is_none_or(|it| *it != Listing::Removed && *it != listing) {

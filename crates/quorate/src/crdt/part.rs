@@ -9,17 +9,19 @@ use quorate_crdt::Timestamp;
 use quorate_transport::directory::StartError;
 
 use super::service::{self, Core, Service};
+use super::waiters::{self, Wait};
 use super::{Replicated, members};
-use crate::running::{Config, Family};
+use crate::running::{CoreConfig, Family};
 use crate::server::{Host, Kind, MemberChange, Members, PartStatus, Value, gauge};
 
 impl Replicated {
-    /// Starts a node as the part `name` of `host`. At a later host, requests fail as
-    /// [`NotReady`](RequestError::NotReady) until a member has [added](Self::add_member) it. A part
-    /// without values is ready once it has caught up with one peer.
+    /// Starts a node as the part `name` of `host`. A later host keeps its writes to itself until a
+    /// member has [added](Self::add_member) it. A part without values is ready once it has caught
+    /// up with one peer.
     ///
-    /// Its table in the settings may have `sync_interval`, `ack_timeout`, `audit_interval`,
-    /// `max_buffered_bytes`, `max_message_bytes`, `max_entry_bytes` and `max_requests`.
+    /// Its table in the settings may have `sync_interval`, `copy_timeout`, `ack_timeout`,
+    /// `audit_interval`, `max_buffered_bytes`, `max_message_bytes`, `max_entry_bytes` and
+    /// `max_requests`.
     ///
     /// # Errors
     ///
@@ -38,15 +40,14 @@ impl Replicated {
         name: &str,
         tune: impl FnOnce(&mut quorate_crdt::Config),
     ) -> Result<Self, StartError> {
-        // A host that was removed while it was down must know that before it takes a write.
-        host.hear_from_peers().await;
-        let opening =
-            host.open_part(name, Kind { name: "replicated", members: Members::Managed }).await?;
+        let kind = Kind { is_local_first: true, ..Kind::new("replicated", Members::Managed) };
+        let opening = host.open_part(name, kind).await?;
         let mut table = opening.part().settings();
-        let config = Config::of_part(opening.part(), &mut table)?;
+        let config = CoreConfig::of_part(opening.part(), &mut table)?;
 
         let mut settings = Self::settings(&config, tune);
         table.set("sync_interval", &mut settings.sync_interval, Value::duration)?;
+        table.set("copy_timeout", &mut settings.copy_timeout, Value::duration)?;
         table.set("ack_timeout", &mut settings.ack_timeout, Value::duration)?;
         table.set("audit_interval", &mut settings.audit_interval, Value::duration)?;
         table.set("max_buffered_bytes", &mut settings.max_buffered_bytes, Value::bytes)?;
@@ -61,9 +62,9 @@ impl Replicated {
 }
 
 /// Returns the peers that a start adds to the list of members.
-pub(super) fn configured_members(config: &Config, is_empty: bool) -> BTreeMap<NodeId, String> {
+pub(super) fn configured_members(config: &CoreConfig, is_empty: bool) -> BTreeMap<NodeId, String> {
     let mut peers = config.peers.clone();
-    let Some(part) = &config.part else { return peers };
+    let part = &config.part;
     if !part.members().contains(&config.node) {
         return BTreeMap::new();
     }
@@ -84,7 +85,7 @@ impl ReplicatedPart {
         let members = self.0.members().await?;
         match change {
             MemberChange::Add { node, address } => {
-                // Hosts know a new address anyway, and peers without a host need the listed one.
+                // The hosts store a new address themselves.
                 if !members.contains_key(&node) {
                     self.0.add_member(node, address).await?;
                 }
@@ -105,19 +106,15 @@ impl ReplicatedPart {
     async fn fill(&self, peer: NodeId) -> Result<(), RequestError> {
         let running = &self.0.running;
         let seen = running.with(|core, _, _| core.seen()).await?;
-        let mut failed_checks = 0;
         loop {
             let seen = seen.clone();
-            if !running.with(move |core, _, _| core.is_lacking(peer, &seen)).await? {
+            let filled = Wait::until(move |core, _| !core.is_lacking(peer, &seen));
+            if waiters::wait(running, |_, _, _| filled.at_most(CATCH_UP_TIMEOUT)).await? {
                 return Ok(());
             }
             if let Some(reason) = running.status().unreachable.get(&peer) {
-                failed_checks += 1;
-                if failed_checks == CATCH_UP_CHECKS {
-                    return Err(RequestError::unknown(format!("{peer} gets no values: {reason}")));
-                }
+                return Err(RequestError::unknown(format!("{peer} gets no values: {reason}")));
             }
-            self.0.pause(CATCH_UP_INTERVAL).await;
         }
     }
 
@@ -128,8 +125,7 @@ impl ReplicatedPart {
             return Ok(());
         }
 
-        let limit = CATCH_UP_INTERVAL * CATCH_UP_CHECKS;
-        let flushed = running.runtime().within(limit, self.0.flush()).await;
+        let flushed = running.runtime().within(CATCH_UP_TIMEOUT, self.0.flush()).await;
         flushed.ok_or_else(|| {
             RequestError::refused("no peer takes its last writes: start one, or use force")
         })?
@@ -137,12 +133,12 @@ impl ReplicatedPart {
 
     /// Waits until this node has all changes of `peer`.
     async fn catch_up_with(&self, peer: NodeId) -> Result<(), RequestError> {
-        for _ in 0..CATCH_UP_CHECKS {
-            let ahead = self.0.running.with(|core, _, _| core.peers_ahead()).await?;
-            if !ahead.contains(&peer) && self.0.status().connected.contains(&peer) {
-                return Ok(());
-            }
-            self.0.pause(CATCH_UP_INTERVAL).await;
+        let tcp = self.0.running.environment().tcp().clone();
+        let caught_up = Wait::until(move |core, _| {
+            tcp.is_connected(peer) && !core.peers_ahead().contains(&peer)
+        });
+        if waiters::wait(&self.0.running, |_, _, _| caught_up.at_most(CATCH_UP_TIMEOUT)).await? {
+            return Ok(());
         }
         Err(RequestError::refused(format!(
             "{peer} may have the only copy of some writes: run it without load, or use force"
@@ -192,7 +188,7 @@ impl Family<Core, Service> for ReplicatedPart {
     }
 
     fn prepare_removal(_: &mut Core, service: &mut Service) -> Result<(), String> {
-        service.is_leaving = !service.is_removed() && service.check_added().is_ok();
+        service.is_leaving = !service.is_removed() && !service.is_outsider;
         Ok(())
     }
 
@@ -210,6 +206,5 @@ impl Family<Core, Service> for ReplicatedPart {
     }
 }
 
-/// Together 10 s, which is many times the default `sync_interval`.
-const CATCH_UP_CHECKS: u32 = 500;
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
+/// Many times the default `sync_interval`.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,17 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::channel::{mpsc, oneshot};
+use futures::channel::mpsc;
 use quorate_core::{NodeId, RequestError};
 use quorate_crdt::ReplicaId;
-use quorate_crdt::named::Storable;
+use quorate_crdt::named::{Storable, Token};
 use quorate_transport::directory::{StartError, StopError};
-use quorate_transport::tcp::AddressError;
 
 use super::members::{self, Listing, Members};
-use super::service::{self, Node, Service};
+use super::service::{self, Core, Node, Service};
+use super::waiters::{self, Wait};
 use super::{Value, value};
-use crate::running::{Config, Running, Status, Verdict};
+use crate::running::{CoreConfig, Running, Status, Verdict};
+use crate::server::{Config, Host};
 
 /// A node that replicates any number of named CRDTs among its peers. Cheap to clone.
 ///
@@ -21,10 +22,21 @@ use crate::running::{Config, Running, Status, Verdict};
 /// seen, in all values (causal consistency). Every node holds all values in memory, plus a decoded
 /// copy of each value that it has used.
 ///
+/// | call | waits for a second member |
+/// |---|---|
+/// | [`Value::write`], [`remove`](Self::remove) | up to 250 ms, and only while one is connected |
+/// | [`Value::write_with_receipt`] | likewise; returns whether one has the write, and a token |
+/// | [`Value::write_local`] | never |
+/// | [`flush`](Self::flush) | without a limit |
+///
+/// Reads are local. Behind a load balancer, give the token to the client, and
+/// [`wait_for`](Self::wait_for) it in the client's next request.
+///
 /// # Members
 ///
-/// The members are the [peers](Config::peers) in the configuration of any member, and the nodes
-/// that were [added](Self::add_member). The list is stored and replicated like the values, and only
+/// The members are the [peers](Config::peers) that have founded the cluster, and the nodes that
+/// were
+/// [added](Self::add_member). The list is stored and replicated like the values, and only
 /// [`remove_member`](Self::remove_member) shortens it. A member that is down may have writes that
 /// no other node has, so tombstones are kept until it returns. A node that has never had a peer
 /// also keeps its tombstones, in case it joins a group later.
@@ -50,7 +62,7 @@ use crate::running::{Config, Running, Status, Verdict};
 ///     let shared = Replicated::start(Config::new(NodeId(me), format!("data/{me}"), peers)).await?;
 ///     let cart = shared.value::<OrSet<Item>>("cart:7");
 ///     for name in std::env::args().skip(2) {
-///         cart.write(|cart| cart.add(Item { name })).await?; // durable here; needs no peer
+///         cart.write(|cart| cart.add(Item { name })).await?; // also without a peer
 ///     }
 ///     let mut changes = cart.changes(); // the current items, then the changes of all nodes
 ///     loop {
@@ -70,6 +82,9 @@ pub struct Replicated {
 
 impl Replicated {
     /// Starts a node, and restores its values. Does not wait for its peers.
+    ///
+    /// A new node takes local writes at once, and exchanges them when its [host](Host) has joined
+    /// the cluster.
     ///
     /// An empty or restored directory is rebuilt from the peers: see [`ready`](Self::ready). If
     /// several directories were restored, call [`renew`](Self::renew).
@@ -91,12 +106,14 @@ impl Replicated {
         config: Config,
         tune: impl FnOnce(&mut quorate_crdt::Config),
     ) -> Result<Self, StartError> {
-        let tuned = Self::settings(&config, tune);
-        Self::launch(config, tuned).await
+        Host::start_private(config, None, |host, name| async move {
+            Self::on_with(&host, name, tune).await
+        })
+        .await
     }
 
     pub(super) fn settings(
-        config: &Config,
+        config: &CoreConfig,
         tune: impl FnOnce(&mut quorate_crdt::Config),
     ) -> quorate_crdt::Config {
         let mut tuned = quorate_crdt::Config::new(config.node, config.peers.keys().copied());
@@ -107,7 +124,7 @@ impl Replicated {
     }
 
     pub(super) async fn launch(
-        mut config: Config,
+        mut config: CoreConfig,
         mut tuned: quorate_crdt::Config,
     ) -> Result<Self, StartError> {
         let defaults = quorate_crdt::Config::new(config.node, config.peers.keys().copied());
@@ -120,9 +137,8 @@ impl Replicated {
         config.on_rollback = quorate_wal::data_dir::OnRollback::Merge;
         config.has_trials = true;
         let (questions, queue) = mpsc::unbounded();
-        let running = Running::start_anywhere(config, "crdt", |boot| {
-            Ok(Service::start(tuned, boot, questions)?)
-        });
+        let running =
+            Running::start_anywhere(config, "crdt", |boot| Service::start(tuned, boot, questions));
         let running = running.await?;
 
         running.answer_trials(|core, question| Verdict::of(core.answer_trial(question)));
@@ -137,9 +153,12 @@ impl Replicated {
 
     /// Waits, without a timeout, until this node has caught up with every other member.
     ///
-    /// Until then, a node on an empty or restored directory shows stale values, and a
-    /// [`BoundedCounter`](quorate_crdt::BoundedCounter) could spend its rights twice. Call this
-    /// after each start, unless the node must serve while a member is down.
+    /// Until then, a node on an empty or restored directory shows stale values. Call this after
+    /// each start, unless the node must serve while a member is down.
+    ///
+    /// A restored [`BoundedCounter`](quorate_crdt::BoundedCounter) would spend its rights twice.
+    /// After each start, spending therefore fails at once until this node has caught up with one
+    /// peer, or with all of them if its directory turns out to be an old copy.
     ///
     /// # Errors
     ///
@@ -148,17 +167,31 @@ impl Replicated {
         // Under constant writes, some peer may always be ahead. Catching up once with each is
         // enough.
         let mut caught_up = BTreeSet::new();
-        loop {
-            let (members, ahead) = self
-                .running
-                .with(|core, service, _| (service.members.clone(), core.peers_ahead()))
-                .await?;
-            caught_up.extend(members.into_keys().filter(|member| !ahead.contains(member)));
-            if ahead.iter().all(|peer| caught_up.contains(peer)) {
-                return Ok(());
-            }
-            self.pause(FLUSH_INTERVAL).await;
+        let has_caught_up = move |core: &Core, service: &Service| {
+            let ahead = core.peers_ahead();
+            caught_up.extend(service.members.keys().copied().filter(|it| !ahead.contains(it)));
+            // The last changes may name further members, which are no peers yet.
+            !core.value().has_new_members() && ahead.iter().all(|peer| caught_up.contains(peer))
+        };
+        waiters::wait(&self.running, |_, _, _| Wait::until(has_caught_up)).await.map(drop)
+    }
+
+    /// Waits up to 5 s until this node has the write of `token`, and all changes that its author
+    /// had. Later reads and writes at this node then see them, in all values.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError::NotReady`] after that time. The write may have been lost with its only disk,
+    /// so a client that keeps getting this error must drop its token.
+    pub async fn wait_for(&self, token: Token) -> Result<(), RequestError> {
+        let wait = Wait::until(move |core, _| core.has_reached(token)).at_most(TOKEN_TIMEOUT);
+        if waiters::wait(&self.running, |_, _, _| wait).await? {
+            return Ok(());
         }
+        Err(RequestError::not_ready(format!(
+            "the write {token} has not arrived within {TOKEN_TIMEOUT:?}: this node may be cut off, \
+             or the write was lost, or was made in another part"
+        )))
     }
 
     /// Returns the value with this name, of 1 to 1,024 bytes. A value that was never written is
@@ -193,24 +226,24 @@ impl Replicated {
     /// As for [`Value::write`].
     pub async fn remove(&self, name: impl AsRef<str>) -> Result<bool, RequestError> {
         let name = value::checked(name.as_ref())?;
-        service::write(&self.running, move |core, now, _| core.remove_named(now, &name)).await
+        let remove = move |core: &mut Core, now, _| core.remove_named(now, &name);
+        Ok(waiters::write_and_copy(&self.running, remove).await?.result)
     }
 
     /// Waits until another member has durably stored all changes that this node has now. They then
-    /// survive the loss of this disk. Without a peer, this waits until the future is dropped.
+    /// survive the loss of this disk. This takes one round trip and one sync. Without a peer, it
+    /// waits until the future is dropped.
     ///
     /// # Errors
     ///
     /// [`RequestError`] if the node has stopped.
     pub async fn flush(&self) -> Result<(), RequestError> {
-        let seen = self.running.with(|core, _, _| core.seen()).await?;
-        loop {
-            let seen = seen.clone();
-            if self.running.with(move |core, _, _| core.has_peer_with(&seen)).await? {
-                return Ok(());
-            }
-            self.pause(FLUSH_INTERVAL).await;
-        }
+        let flushed = waiters::wait(&self.running, |core, _, now| {
+            core.flush(now);
+            let seen = core.seen();
+            Wait::until(move |core, _| core.has_peer_with(&seen))
+        });
+        flushed.await.map(drop)
     }
 
     /// Returns all members with their addresses, including this node and those that are down.
@@ -237,6 +270,8 @@ impl Replicated {
     ) -> Result<(), RequestError> {
         let address = address.to_string();
         self.check_address(&address)?;
+        let part = self.running.environment().part();
+        part.list_host(node, &address).await.map_err(|reason| RequestError::NotReady { reason })?;
         self.list(node, Listing::Added(address)).await
     }
 
@@ -244,7 +279,7 @@ impl Replicated {
     ///
     /// First [`flush`](Self::flush) that node, stop it, and delete its directory. If it keeps
     /// running, it accepts writes until it reaches a member and learns of its removal. Those writes
-    /// are not replicated unless the node is added again.
+    /// are not replicated unless the node is added again. It remembers the removal after a restart.
     ///
     /// # Errors
     ///
@@ -253,7 +288,9 @@ impl Replicated {
         if node == self.status().node {
             return Err(RequestError::refused("a node cannot remove itself: ask another member"));
         }
-        self.list(node, Listing::Removed).await
+        self.list(node, Listing::Removed).await?;
+        self.running.environment().part().unlist_host(node).await;
+        Ok(())
     }
 
     /// Returns the id under which `node` writes, once it is known. A
@@ -285,8 +322,7 @@ impl Replicated {
         self.running.status()
     }
 
-    /// Stops the node for all clones, and waits until its port and its directory are free. Dropping
-    /// the last handle does the same, but blocks.
+    /// Stops the node for all clones, and waits until its port and its directory are free.
     pub async fn stop(&self) {
         self.running.stop().await;
     }
@@ -301,8 +337,9 @@ impl Replicated {
     }
 
     /// Waits on the runtime of the node, because the caller may have none. A stop ends the wait.
+    #[cfg(feature = "membership")]
     pub(super) async fn pause(&self, time: Duration) {
-        let (sleeping, ended) = oneshot::channel::<()>();
+        let (sleeping, ended) = futures::channel::oneshot::channel::<()>();
         self.running.spawn(|running| async move {
             running.runtime().sleep(time).await;
             drop(sleeping);
@@ -311,10 +348,7 @@ impl Replicated {
     }
 
     pub(super) fn check_address(&self, address: &str) -> Result<(), RequestError> {
-        match self.running.environment().part() {
-            Some(part) => part.check_address(address).map_err(RequestError::refused),
-            None => AddressError::check(address).map_err(RequestError::refused),
-        }
+        self.running.environment().part().check_address(address).map_err(RequestError::refused)
     }
 
     async fn list(&self, node: NodeId, listing: Listing) -> Result<(), RequestError> {
@@ -345,5 +379,5 @@ fn check_limit(key: &'static str, bytes: usize, max_bytes: usize) -> Result<(), 
 /// A frame of 8 MiB must fit both a report and a chunk of changes.
 const MESSAGE_BYTES_MAX: usize = 3 << 20;
 
-/// The polling interval of `ready` and `flush`. By default, changes are sent every 50 ms.
-const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
+/// By default, the changes of a failed author are relayed within about 2 s.
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(5);

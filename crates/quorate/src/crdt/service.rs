@@ -11,27 +11,31 @@ use quorate_core::{Instant, NodeId, RequestError, Wall, WriteId};
 use quorate_crdt::named::{Named, Questions, Staged};
 use quorate_crdt::{Config, Event, Record, Replicator, Timestamp};
 use quorate_transport::Application;
+use quorate_transport::directory::BoxError;
 
 use super::members::{self, Members};
 use super::part;
+use super::waiters::Waiter;
 use crate::running::{Boot, Caller, Environment, Running};
 
 pub(super) type Core = Replicator<Named>;
 pub(super) type Node = Running<Core, Service>;
 
 pub(super) struct Service {
-    pub(super) config: crate::running::Config,
+    pub(super) config: crate::running::CoreConfig,
     environment: Environment,
     /// The members with their addresses, including this node unless it was removed.
     pub(super) members: BTreeMap<NodeId, String>,
     /// Whether this is a new host that no member has added. `members` has all hosts meanwhile.
-    is_outsider: bool,
+    pub(super) is_outsider: bool,
     /// Whether the node has started without values, and has not caught up with any peer since.
     pub(super) is_rebuilding: bool,
     /// Whether its host is being removed, so that no peer would take further writes.
     pub(super) is_leaving: bool,
     /// Oldest first.
     writers: VecDeque<Writer>,
+    pub(super) waiters: Vec<Waiter>,
+    pub(super) copy_timeout: Duration,
     /// Whether the versions of the peers are still unknown after the start.
     is_dialing: bool,
     in_trial: Option<InTrial>,
@@ -75,12 +79,11 @@ pub(super) async fn write<R: Send + 'static>(
     Ok(written.await?.unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
-/// Runs `read`, unless this node has no values because it is no member yet.
 pub(super) async fn read<R: Send + 'static>(
     node: &Node,
     read: impl FnOnce(&mut Core, &Service) -> R + Send + 'static,
 ) -> Result<R, RequestError> {
-    node.with(|core, service, _| service.check_added().map(|()| read(core, service))).await?
+    node.with(|core, service, _| read(core, service)).await
 }
 
 /// Runs the compatibility checks of the writes of this node.
@@ -124,13 +127,15 @@ impl Service {
         settings: Config,
         boot: Boot<Record<Named>>,
         questions: mpsc::UnboundedSender<Questions>,
-    ) -> Result<(Core, Self), RequestError> {
+    ) -> Result<(Core, Self), BoxError> {
+        boot.remember_rejections()?;
         let Boot { mut config, records, seed, now, environment, .. } = boot;
         if let Some(own) = config.peers.get_mut(&config.node)
             && let Some(host) = own.trim().strip_suffix(":0")
         {
             *own = format!("{host}:{}", environment.status().address.port());
         }
+        let copy_timeout = settings.copy_timeout;
         let mut core = Core::new(settings, records, seed, now);
         let is_empty = core.value().names("").iter().all(|name| name == members::NAME);
         core.write_named(now, Timestamp::MIN, members::NAME, |members| {
@@ -144,6 +149,8 @@ impl Service {
             is_rebuilding: is_empty,
             is_leaving: false,
             writers: VecDeque::new(),
+            waiters: Vec::new(),
+            copy_timeout,
             is_dialing: true,
             in_trial: None,
             deferred: VecDeque::new(),
@@ -162,14 +169,6 @@ impl Service {
         }
         let peers = self.members.keys().filter(|node| **node != self.config.node).count();
         self.is_rebuilding = peers > 0 && core.peers_ahead().len() >= peers;
-    }
-
-    pub(super) fn check_added(&self) -> Result<(), RequestError> {
-        if self.is_outsider {
-            let reason = "this host is not a member yet: add it through a running member";
-            return Err(RequestError::NotReady { reason: reason.to_owned() });
-        }
-        Ok(())
     }
 
     fn begin_write<R: Send + 'static>(
@@ -237,18 +236,19 @@ impl Service {
     }
 
     pub(super) fn check_writable(&self) -> Result<(), RequestError> {
-        self.check_added()?;
         if self.is_disk_full {
-            // The driver reports a deleted directory as a full disk too.
-            let impairment = self.environment.impairment();
-            return Err(impairment.map_or(RequestError::DiskFull, RequestError::refused));
+            // The driver reports each log that refuses writes as a full disk.
+            self.environment.check_log()?;
+            return Err(RequestError::DiskFull);
         }
 
         // No member would take the write.
         if let Some(reason) = self.environment.foreign_directory() {
             return Err(RequestError::refused(reason));
         }
+        self.environment.check_original()?;
         if self.is_removed() {
+            self.environment.save_rejection();
             return Err(RequestError::refused(REMOVED));
         }
         if self.is_leaving {
@@ -287,13 +287,11 @@ impl Service {
             }
         };
 
-        if let Some(part) = &self.config.part {
-            self.is_outsider =
-                !members.contains_key(&part.node()) && !removed.contains(&part.node());
-            if self.is_outsider {
-                // Any host may be the member that brings the list.
-                members.extend(part.hosts());
-            }
+        let part = &self.config.part;
+        self.is_outsider = !members.contains_key(&part.node()) && !removed.contains(&part.node());
+        if self.is_outsider {
+            // Any host may be the member that brings the list.
+            members.extend(part.hosts());
         }
 
         self.environment.set_peers(&members);
@@ -319,6 +317,10 @@ impl Application<Core> for Service {
         }
         self.check_rebuild(core);
         self.answer_durable(core);
+    }
+
+    fn idle(&mut self, core: &Core, now: Instant) -> Option<Instant> {
+        self.wake_waiters(core, now)
     }
 
     fn event(&mut self, event: Event) {

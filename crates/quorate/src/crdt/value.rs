@@ -6,9 +6,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use quorate_core::RequestError;
-use quorate_crdt::named::{Changes, Storable, Subscriber};
+use quorate_crdt::named::{Changes, Storable, Subscriber, Token};
 
 use super::service::{self, Node};
+use super::waiters::{Copied, write_and_copy};
 
 /// One named value of the type `T`, from [`Replicated::value`](super::Replicated::value). Cheap to
 /// make and to clone. It keeps the node running.
@@ -21,13 +22,31 @@ pub struct Value<T> {
     kind: PhantomData<fn() -> T>,
 }
 
+/// The outcome of [`Value::write_with_receipt`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Receipt<R> {
+    /// The result of the closure.
+    pub result: R,
+    /// Whether a second member has stored the write. If not, the write is still replicated later,
+    /// but is lost if this disk is lost first. [`flush`](super::Replicated::flush) waits longer.
+    pub is_copied: bool,
+    /// Lets any member [wait](super::Replicated::wait_for) until it has the write.
+    pub token: Token,
+}
+
 impl<T: Storable> Value<T> {
     pub(super) fn new(node: Node, name: &str) -> Self {
         Self { node, name: checked(name), kind: PhantomData }
     }
 
-    /// Changes the value as a whole or not at all, and returns once the change is durable at this
-    /// node. Needs no peer. Concurrent writes share a sync.
+    /// Changes the value as a whole or not at all. Returns once the change is durable at this node
+    /// and at a second one. Concurrent writes share their syncs and messages.
+    ///
+    /// The write succeeds without a peer too. It waits at most
+    /// [`copy_timeout`](quorate_crdt::Config::copy_timeout) for one, by default 250 ms, and not at
+    /// all while none is connected. [`write_with_receipt`](Self::write_with_receipt) tells these
+    /// cases apart.
     ///
     /// # Errors
     ///
@@ -35,10 +54,71 @@ impl<T: Storable> Value<T> {
     /// `Unreadable` if the name has a value of another type. After `Unknown`, repeating an addition
     /// to a counter or a log may count it twice.
     ///
+    /// `NotReady` if this node seems to be a clone of another process, or if the write spends
+    /// rights of a [`BoundedCounter`](quorate_crdt::BoundedCounter) after a start, before a peer
+    /// has confirmed the directory: see [`ready`](super::Replicated::ready).
+    ///
     /// While a peer runs [another version](quorate_crdt::named::Element), a write is also `Refused`
     /// if that peer cannot read it, and `Full` if a concurrent reset or a new id has overtaken its
     /// check.
     pub async fn write<R: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut T) -> R + Send + 'static,
+    ) -> Result<R, RequestError> {
+        let name = self.name.clone()?;
+        let written = write_and_copy(&self.node, move |core, now, time| {
+            core.write_named(now, time, &name, change)
+        });
+        Ok(written.await?.result)
+    }
+
+    /// Like [`write`](Self::write), and also returns whether a second member has the write, and a
+    /// token with which a client can read its own write at any member.
+    ///
+    /// # Errors
+    ///
+    /// As for [`write`](Self::write).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::crdt::{OrSet, Replicated};
+    ///
+    /// type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+    ///
+    /// /// Returns the token, for a header of the response.
+    /// async fn add(carts: &Replicated, item: String) -> Result<String> {
+    ///     let cart = carts.value::<OrSet<String>>("ann");
+    ///     Ok(cart.write_with_receipt(|cart| cart.add(item)).await?.token.to_string())
+    /// }
+    ///
+    /// /// Runs at any host, with the token from the client's last response.
+    /// async fn count(carts: &Replicated, token: &str) -> Result<usize> {
+    ///     carts.wait_for(token.parse()?).await?;
+    ///     Ok(carts.value::<OrSet<String>>("ann").read(OrSet::len).await?)
+    /// }
+    /// ```
+    pub async fn write_with_receipt<R: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut T) -> R + Send + 'static,
+    ) -> Result<Receipt<R>, RequestError> {
+        let name = self.name.clone()?;
+        let written = write_and_copy(&self.node, move |core, now, time| {
+            let result = core.write_named(now, time, &name, change)?;
+            Ok((result, core.token(now)?))
+        });
+        let Copied { result: (result, token), is_copied } = written.await?;
+        Ok(Receipt { result, is_copied, token })
+    }
+
+    /// Like [`write`](Self::write), but waits for no peer. The change is sent with the next batch,
+    /// and is lost if this disk is lost first. Use it for frequent writes of little value, or
+    /// before a [`flush`](super::Replicated::flush).
+    ///
+    /// # Errors
+    ///
+    /// As for [`write`](Self::write).
+    pub async fn write_local<R: Send + 'static>(
         &self,
         change: impl FnOnce(&mut T) -> R + Send + 'static,
     ) -> Result<R, RequestError> {
@@ -51,6 +131,8 @@ impl<T: Storable> Value<T> {
 
     /// Reads the copy of this node. It has all writes that have returned here, and may have others
     /// that are not durable yet. It may lack those of peers, and all of them on a new directory.
+    /// To see a write that was made at another node, first
+    /// [`wait_for`](super::Replicated::wait_for) its token.
     ///
     /// The first use of a value decodes all its entries. Do not `merge` two named values into one
     /// copy: they share the names of their changes, so each would remove the entries of the other.
@@ -71,6 +153,7 @@ impl<T: Storable> Value<T> {
 
     /// Returns the current content as changes, and then each change of any node once it is durable
     /// here. Several changes of a peer may arrive as one, and a change may name an unchanged state.
+    /// A reader that falls behind gets [`Lagged`](super::ChangesError::Lagged).
     ///
     /// | value | change |
     /// |---|---|
@@ -101,12 +184,8 @@ impl<T: Storable> Value<T> {
         subscriber: &Subscriber<T::Change>,
     ) {
         let for_node = subscriber.clone();
-        let posted = name.and_then(|name| {
-            node.post(move |core, service, _| match service.check_added() {
-                Ok(()) => core.subscribe::<T>(&name, for_node),
-                Err(error) => for_node.fail(error),
-            })
-        });
+        let posted =
+            name.and_then(|name| node.post(move |core, _, _| core.subscribe::<T>(&name, for_node)));
         if let Err(error) = posted {
             subscriber.fail(error);
         }

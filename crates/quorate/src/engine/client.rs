@@ -22,11 +22,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use writer::Writer;
 
-use crate::codec;
-use crate::engine::config::{COMMAND_BYTES_MAX, ConfigError};
+use crate::engine::config::COMMAND_BYTES_MAX;
 use crate::engine::protocol::calls::{Answer, Mode, Operation};
 use crate::engine::state::machine::Machine;
 use crate::engine::state::query::Query;
+use crate::{ConfigError, codec};
 
 pub use config::ClientConfig;
 pub use echo::settle_echoes;
@@ -55,10 +55,17 @@ pub(crate) use session::{Ended, Session, Step};
 ///
 /// Source: Ongaro, "Consensus: Bridging Theory and Practice" (2014), section 6.3, for the table.
 ///
+/// # One cluster
+///
+/// Before its first write or change of members, a client asks all its addresses for their cluster.
+/// If they name two, the call fails as [`OtherCluster`](ClientError::OtherCluster). An address that
+/// does not answer delays that call by up to a second. A client with an
+/// [`identity`](ClientConfig::identity) does not ask, and passes over the nodes of other clusters.
+///
 /// # Examples
 ///
 /// ```
-/// use quorate::{Client, ClientConfig, Config, Node, NodeId, Query, StateMachine, found_alone};
+/// use quorate::{Client, ClientConfig, Config, Node, NodeId, Query, StateMachine};
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Clone, Default, Deserialize, Serialize)]
@@ -90,7 +97,6 @@ pub(crate) use session::{Ended, Session, Step};
 ///     let directory = tempfile::tempdir()?;
 ///     let mut config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "127.0.0.1:0")]);
 ///     config.client_address = Some("127.0.0.1:0".to_owned());
-///     found_alone(&config)?;
 ///     let node = Node::<Counter>::start(config).await?;
 ///     node.serve::<Total>();
 ///     let address = node.status().await?.client_address;
@@ -133,6 +139,11 @@ impl<S> Client<S> {
     }
 
     async fn request(&self, operation: &Operation, kind: Kind) -> Result<Answered, ClientError> {
+        if kind == Kind::Change && !self.links.is_surveyed() {
+            // A survey during an outage would prove nothing.
+            self.links.request(&Operation::Ping, Kind::Local, None).await?;
+            self.links.survey().await?;
+        }
         self.links.request(operation, kind, self.trace.as_ref()).await
     }
 }
@@ -150,7 +161,7 @@ impl<S: Machine> Client<S> {
     pub async fn write(&self, mut command: S::Command) -> Result<S::Answer, ClientError> {
         S::fill_ids(&mut command, || ambient_runtime().random());
         let send = |command| self.writer.write(command, self.trace.as_ref());
-        decode_answer(&settle_echoes::<S::Command, _, _>(encode_request(&command)?, send).await?)
+        decode_answer(&settle_echoes::<S::Command, _, _>(encode_command(&command)?, send).await?)
     }
 
     /// Runs `query` on a state that contains every write that was acknowledged before this call.
@@ -256,11 +267,16 @@ pub async fn read_bytes<S>(
     }
 }
 
-/// Encodes a command or a query, and checks that it round-trips.
+/// Encodes a command, and checks that it round-trips. The nodes have the limit of its size.
+#[doc(hidden)]
+pub fn encode_command<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, ClientError> {
+    codec::encode(value).map_err(|error| ClientError::Unreadable { reason: error.to_string() })
+}
+
+/// Like [`encode_command`], for a query or another value whose limit is the same at all nodes.
 #[doc(hidden)]
 pub fn encode_request<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, ClientError> {
-    let encoded = codec::encode(value)
-        .map_err(|error| ClientError::Unreadable { reason: error.to_string() })?;
+    let encoded = encode_command(value)?;
     if encoded.len() > COMMAND_BYTES_MAX {
         return Err(ClientError::TooLarge { bytes: encoded.len(), max: COMMAND_BYTES_MAX });
     }

@@ -4,21 +4,24 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::num::NonZeroU32;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::Index;
-use quorate_core::{NodeId, Wire};
+use quorate_core::{NodeId, Wall, Wire};
 
 use crate::codec::decode_reply;
 use crate::engine::node::start::{PROTOCOL, SHARDED_PROTOCOL};
 use crate::engine::protocol::batch::{Batch, Write};
 use crate::engine::protocol::calls::Answer;
-use crate::engine::protocol::entry::{Entry, Member};
+use crate::engine::protocol::entry::{Entry, Member, Stamp};
 use crate::engine::protocol::header::{Header, Label};
 use crate::engine::protocol::identity::Identity;
+use crate::engine::protocol::keys::{Claim, KeyLimits, KeyTable};
 use crate::engine::protocol::requests::{Group, Key, Request, Requests};
 use crate::engine::server::service::value_of;
-use crate::{Health, Status};
+use crate::engine::state::tables::Tables;
+use crate::{Health, RequestKey, Status};
 
 #[test]
 fn entries_keep_their_bytes() {
@@ -38,6 +41,9 @@ fn entries_keep_their_bytes() {
         (Entry::MaxClients(key, count), "85 5 0 7 6 2c010000"),
         (Entry::Batch(key, batch), "86 5 0 7 6 8 0 4 01 02 09 0163"),
         (Entry::Version2(key), "87 5 0 7 6"),
+        (Entry::Clock(Stamp { time: Wall(3), after: Index(2) }), "88 3 2"),
+        (Entry::KeyedWrite { key, claim: CLAIM, command: "c".into() }, "89 5 0 7 6 4 0 09 01 8 63"),
+        (Entry::KeyLimits(key, KeyLimits::new(Duration::from_nanos(3), 2)), "8a 5 0 7 6 3 2"),
         (Entry::Foreign("\x7fc".into()), "7f63"),
     ];
     for (entry, stored) in cases {
@@ -79,6 +85,35 @@ fn the_table_of_requests_keeps_its_bytes() {
     requests.store_remote(key(Group::Remote, 3, 11, 10), Some("b".into()), Index(20));
     requests.floor = Index(12);
     check(&requests, &format!("03 {senders}  02 3 0 0a 02 14 01 0b 02 01 0162  0c"));
+}
+
+#[test]
+fn the_clock_and_the_idempotency_keys_keep_their_bytes() {
+    let mut keys = KeyTable::default();
+    keys.set_limits(KeyLimits::new(Duration::from_nanos(3), 2));
+    keys.insert(CLAIM, Some(b"a"), Index(20));
+    keys.date(Index(20), Wall(6));
+    keys.insert(Claim { client: 5, number: 0, fingerprint: None }, None, Index(21));
+    let tables = Tables { time: Wall(7), keys: keys.stored().clone(), ..Tables::default() };
+
+    let pages = "00 01 6 14 01 4 0 09 01 8 01 0161  01 00 15 01 5 0 00 00 00";
+    let mut stored = from_hex(&format!("ff636c6f636b 7 3 2 02 {pages} 00"));
+    let mut out = BytesMut::new();
+    Tables::encode(tables.time, &tables.keys, &tables.requests, &mut out);
+    assert_eq!(out, stored);
+    assert_eq!(Tables::decode(&mut stored), Ok(tables));
+}
+
+#[test]
+fn the_hashes_of_a_key_and_of_its_command_never_change() {
+    #[derive(serde::Serialize)]
+    enum Command {
+        Pay { to: String, amounts: Vec<u64>, tip: Option<u8> },
+    }
+    let command = Command::Pay { to: "ada".into(), amounts: vec![1, 2], tip: None };
+    let client = 0xba78_16bf_8f01_cfea_4141_40de_5dae_2223;
+    let expected = Claim { client, number: 0, fingerprint: Some(18_089_813_214_338_217_150) };
+    assert_eq!(RequestKey::from("abc").claim(&command), expected);
 }
 
 #[test]
@@ -164,4 +199,5 @@ pub(crate) fn from_hex(text: &str) -> Bytes {
 
 /// The bytes of [`recovered`].
 pub(crate) const RECOVERED: &str = "8 03 01 6 02 7 5";
+const CLAIM: Claim = Claim { client: 4, number: 9, fingerprint: Some(8) };
 const STATUS_JSON: &str = include_str!("../../tests/vectors/status_1.json");

@@ -11,8 +11,7 @@ use quorate_core::{Certainty, NodeId, StorageError};
 use quorate_wal::OpenError;
 use thiserror::Error;
 
-use crate::ClusterId;
-use crate::engine::config::ConfigError;
+use crate::{ClusterId, ConfigError, host};
 
 /// Why a write has no answer.
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
@@ -26,17 +25,36 @@ pub enum WriteError {
         /// [`Config::max_command_bytes`](crate::Config::max_command_bytes).
         max: usize,
     },
+    /// The command is nested too deeply. Nothing was written: store its parts in a list or a map.
+    #[error("the command is too deep: {reason}")]
+    TooDeep {
+        /// The field, and the limit that it exceeds.
+        reason: String,
+    },
     /// The command cannot be encoded, or does not round-trip. Nothing was written. This happens if
-    /// serde does not write every field that it reads, reads another value than it has written, or
-    /// if the command is nested too deeply. [`Status::command_error`](crate::Status::command_error)
-    /// names the field.
+    /// serde does not write every field that it reads, or reads another value than it has written.
+    /// [`Status::command_error`](crate::Status::command_error) names the field.
     #[error("the command does not round-trip through serde: the node's status names the field")]
     Unreadable,
-    /// Too many requests are open at this node. Nothing was written: try again later.
+    /// This node is [overloaded](crate::Node#overload): its open requests are too many or too long,
+    /// or the state applies them too slowly. Nothing was written: try again later.
     #[error("{limit} requests are already open")]
     Full {
-        /// [`Config::max_requests`](crate::Config::max_requests).
+        /// [`Config::max_requests`](crate::Config::max_requests), or the number of open writes if
+        /// their bytes or their waiting time have reached a limit first.
         limit: usize,
+    },
+    /// The idempotency key was used for another command. This one was not written.
+    #[error("the idempotency key was used for another command")]
+    Mismatch,
+    /// The table of idempotency keys is full, and none of them has expired. Nothing was written:
+    /// try again later, or call [`set_key_limits`](crate::Node::set_key_limits).
+    #[error("the idempotency keys of the last {retention:?} fill their {max_bytes} bytes")]
+    TooManyKeys {
+        /// The size of the table.
+        max_bytes: u64,
+        /// The time for which a key is kept at least.
+        retention: Duration,
     },
     /// This node found no leader in time, or has not caught up since its start. Nothing was
     /// written: try again later.
@@ -125,12 +143,6 @@ pub enum ReadError {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The peers have no address for this node.
-    #[error("`peers` has no address for {node}, which is this node")]
-    NotAPeer {
-        /// This node.
-        node: NodeId,
-    },
     /// The node cannot listen at its address: another process uses it, or it does not belong to
     /// this machine.
     #[error("cannot listen at {address}")]
@@ -139,16 +151,6 @@ pub enum StartError {
         address: String,
         /// The error of the system.
         source: io::Error,
-    },
-    /// The address of another initial member cannot be dialed, so no cluster could be bootstrapped.
-    #[error("the address `{address}` of {node} is wrong: {reason}")]
-    Address {
-        /// The initial member.
-        node: NodeId,
-        /// Its address.
-        address: String,
-        /// The mistake.
-        reason: &'static str,
     },
     /// The directory has the data of another node.
     #[error("{path} has the data of {found}, but this node is {node}: correct `data` or `node`")]
@@ -183,36 +185,11 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
-    /// The directory is missing or empty, and
-    /// [`creates_directory`](crate::Config::creates_directory) is off. Nothing was created.
-    #[error(
-        "{path} has no data of this node: correct `data`, mount its disk, or set \
-         `creates_directory` for a first start"
-    )]
-    NoDirectory {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// [`found_alone`](crate::found_alone) has found the data of a node.
-    #[error("{path} already has the data of a node: start the node instead")]
-    NotEmpty {
-        /// The directory.
-        path: PathBuf,
-    },
     /// A [`restore`](crate::restore) into the directory was interrupted.
     #[error("a restore into {path} has not finished: empty the directory, and retry")]
     HalfRestored {
         /// The directory.
         path: PathBuf,
-    },
-    /// The port for clients would accept anyone who reaches it from another machine.
-    #[error(
-        "without TLS, the port for clients must be on loopback, and {address} is not: require \
-         TLS, or set `trusts_network`"
-    )]
-    Exposed {
-        /// [`Config::client_address`](crate::Config::client_address).
-        address: String,
     },
     /// [`skip_entry`](crate::skip_entry) has found no command at the index. The log ends before it,
     /// a snapshot contains it, or the entry is no command.
@@ -264,10 +241,10 @@ pub enum StartError {
         /// The difference, and its remedy.
         reason: &'static str,
     },
-    /// The host has refused the part: its name is invalid or in use, or its directory belongs to
-    /// another kind of part.
+    /// The host cannot start, or has refused the part: its name is invalid or in use, or its
+    /// directory belongs to another kind of part.
     #[error(transparent)]
-    Host(quorate_transport::directory::StartError),
+    Host(host::StartError),
 }
 
 /// Why a node has ended. Everything that it has acknowledged is on its disk.
@@ -410,7 +387,9 @@ impl Certainty for WriteError {
         match self {
             Self::Members(error) => error.is_permanent(),
             Self::TooLarge { .. }
+            | Self::TooDeep { .. }
             | Self::Unreadable
+            | Self::Mismatch
             | Self::NotUpgraded { .. }
             | Self::NoMajority { .. }
             | Self::Address { .. } => true,
@@ -435,5 +414,27 @@ fn store_remedy(error: &io::Error) -> &'static str {
         }
         io::ErrorKind::Unsupported => "a newer version has written it; upgrade this binary",
         _ => "check the disk and the rights, and start the node again",
+    }
+}
+
+impl From<host::StartError> for StartError {
+    fn from(error: host::StartError) -> Self {
+        // The owner of a directory begins with its id.
+        let id_in = |owner: &str| owner.split(' ').next()?.parse::<NodeId>().ok();
+        match error {
+            host::StartError::Listen { address, source } => Self::Listen { address, source },
+            host::StartError::Invalid { key, reason } => {
+                ConfigError::Invalid { key, reason }.into()
+            }
+            host::StartError::Config(error) => Self::Config(error),
+            host::StartError::Thread(error) => Self::Thread(error),
+            host::StartError::OtherOwner { path, expected, found }
+                if let Some(node) = id_in(&expected)
+                    && let Some(other) = id_in(&found).filter(|other| *other != node) =>
+            {
+                Self::OtherNode { path, node, found: other.to_string() }
+            }
+            other => Self::Host(other),
+        }
     }
 }

@@ -7,10 +7,10 @@ mod health;
 mod members;
 #[cfg(feature = "metrics")]
 pub(crate) mod metrics;
-pub(crate) mod over;
 pub(crate) mod part;
 mod read;
 pub(crate) mod remote;
+mod request_key;
 pub(crate) mod start;
 mod write;
 
@@ -29,10 +29,9 @@ use crate::engine::gauge::Gauge;
 use crate::engine::state::machine::Machine;
 
 pub(crate) use any::{AnyNode, Ending, Owner, Parts};
+pub use request_key::RequestKey;
 
 /// A node that replicates the state `S`. Cheap to clone.
-///
-/// Leave `V` at its default. It is the type that readers see, and exists only for type inference.
 ///
 /// Every node accepts writes and reads. A write goes to the leader of Raft, which appends it to the
 /// replicated log. Once a majority has synced the entry, each node applies it to its own state.
@@ -57,7 +56,7 @@ pub(crate) use any::{AnyNode, Ending, Owner, Parts};
 ///
 /// | task | methods |
 /// |---|---|
-/// | start | [`start`](Self::start); [`over`](Self::over) with another storage or transport |
+/// | start | [`start`](Self::start) |
 /// | start with a state on disk | [`start_on`](Node::start_on) |
 /// | start on a [`Host`](crate::Host) | [`on`](Self::on), [`on_disk`](Node::on_disk) |
 /// | write | [`write`](Self::write), [`write_once`](Self::write_once) |
@@ -68,15 +67,14 @@ pub(crate) use any::{AnyNode, Ending, Owner, Parts};
 /// | operate | [`status`](Self::status), [`health`](Self::health), [`backup`](Self::backup) |
 /// | end | [`transfer`](Self::transfer), [`stop`](Self::stop), [`stopped`](Self::stopped) |
 ///
-/// Dropping the last clone stops the node without a handover: nothing acknowledged is lost. A
-/// following [`start`](Self::start) in this process waits until the port and the log are closed.
+/// After [`start`](Self::start), dropping the last clone stops the node. A following `start` in
+/// this process waits until the port and the log are closed.
 ///
 /// Source: Ongaro, "Consensus: Bridging Theory and Practice" (2014), chapter 6.
 ///
 /// # Threads
 ///
-/// After [`start`](Self::start) and [`on`](Self::on), the code of `S` runs on these threads, so it
-/// delays no heartbeat:
+/// The code of `S` runs on these threads, so it delays no heartbeat:
 ///
 /// | thread | task |
 /// |---|---|
@@ -100,6 +98,17 @@ pub(crate) use any::{AnyNode, Ending, Owner, Parts};
 /// largest command crosses it within half of the shortest election timeout. With the defaults, that
 /// takes 2 MB/s.
 ///
+/// # Overload
+///
+/// A read waits until all committed writes are applied. A node therefore measures the time of
+/// `apply`, and lets only as many writes into the log as the state applies in a fraction of an
+/// election timeout. Further writes wait at their node, and end as
+/// [`Full`](crate::WriteError::Full) after a quarter of [`request_timeout`]. A write also ends as
+/// `Full` at once if the open ones have 256 MiB, or if [`max_requests`] are open.
+///
+/// [`request_timeout`]: crate::Config::request_timeout
+/// [`max_requests`]: crate::Config::max_requests
+///
 /// # Invariants
 ///
 /// - Nodes that have applied the same entries have the same state and deduplication table.
@@ -113,7 +122,7 @@ pub(crate) use any::{AnyNode, Ending, Owner, Parts};
 /// [front page](crate) starts three nodes.
 ///
 /// ```
-/// use quorate::{Config, Node, NodeId, StateMachine, found_alone};
+/// use quorate::{Config, Node, NodeId, StateMachine};
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Clone, Default, Deserialize, Serialize)]
@@ -135,8 +144,6 @@ pub(crate) use any::{AnyNode, Ending, Owner, Parts};
 /// async fn main() -> Result<(), Box<dyn std::error::Error>> {
 ///     let directory = tempfile::tempdir()?;
 ///     let config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "127.0.0.1:0")]);
-///     // Once in the life of the cluster, and not at each start.
-///     found_alone(&config)?;
 ///     let node = Node::<Counter>::start(config).await?;
 ///
 ///     assert_eq!(node.write(2).await?, 2);
@@ -151,17 +158,6 @@ pub struct Node<S: Machine> {
     owner: Owner,
     /// Invariant in `S`, because the state has exactly this type.
     types: PhantomData<fn(S) -> S>,
-}
-
-/// Identifies a request of a client that retries its requests: see [`Node::write_once`].
-#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-#[expect(clippy::exhaustive_structs, reason = "made by callers")]
-#[cfg_attr(feature = "serde", derive(serde::Deserialize, serde::Serialize))]
-pub struct RequestKey {
-    /// The client. A random number is unique enough.
-    pub client: u128,
-    /// The number of the request. Each new request of the client has a greater one.
-    pub number: u64,
 }
 
 impl<S: Machine> Node<S> {
@@ -274,7 +270,11 @@ impl<S: Machine> Node<S> {
     /// }
     /// ```
     pub async fn stopped(&self) -> Result<(), StopError> {
-        self.any().ending().await
+        let outcome = self.any().ending().await;
+        if let Some(host) = &self.owner.host {
+            host.stopped_if_private().await;
+        }
+        outcome
     }
 
     /// Gives a node its types. It must run on the machine `S`.

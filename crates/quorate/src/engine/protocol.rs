@@ -7,6 +7,7 @@ pub(crate) mod directory_numbers;
 pub(crate) mod entry;
 pub(crate) mod header;
 pub(crate) mod identity;
+pub(crate) mod keys;
 pub(crate) mod relay;
 pub(crate) mod requests;
 pub(crate) mod wire;

@@ -1,13 +1,9 @@
-//! Runs a node on a machine: its sockets and ports, its directory, and the task of its driver.
+//! Runs a node on its host: its connections, its directory, and the task of its driver.
 
-pub(crate) mod closing;
 pub(crate) mod directory;
 pub(crate) mod files;
 pub(crate) mod gate;
 pub(crate) mod part;
-mod ports;
-#[cfg(feature = "http")]
-mod probes;
 mod rollback;
 pub(crate) mod running;
 pub(crate) mod service;
@@ -24,20 +20,21 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use quorate_core::{Protocol, Runtime as _, Storage, Wire};
 use quorate_transport::Application;
-use quorate_transport::any_runtime::{AnyRuntime, current_runtime};
+use quorate_transport::any_runtime::AnyRuntime;
 use quorate_wal::data_dir::Upkeep;
 use rollback::{Checked, OpenLog, open_checked};
 use running::Runner;
 use service::Backend;
 
+use crate::engine::config::NodeConfig;
 use crate::engine::protocol::relay::Contact;
-use crate::{Config, StartError, StopError};
+use crate::{StartError, StopError};
 
 pub(crate) use sockets::Sockets;
 
 /// A node whose sockets are open, and that does not run yet.
 pub struct Server<B> {
-    config: Config,
+    config: NodeConfig,
     pub(crate) sockets: Sockets,
     pub(crate) files: Arc<Files>,
     /// The ports refuse all requests until this is set.
@@ -59,20 +56,15 @@ pub(crate) struct Driven<R, S> {
 impl<B> Server<B> {
     /// Opens the sockets. They come first, so that a node without them changes nothing on the disk.
     /// Also returns the reports of the gate.
-    pub(crate) async fn open(
-        config: &Config,
+    pub(crate) fn open(
+        config: &NodeConfig,
         protocol: u64,
     ) -> Result<(Self, mpsc::Receiver<Contact>), StartError>
     where
         B: Backend,
     {
-        if config.part.is_none() {
-            // Later uses of the background runtime cannot report that it fails to start.
-            current_runtime().map_err(StartError::Thread)?;
-        }
-
         let backend = Arc::new(OnceLock::new());
-        let (sockets, contacts, connections) = Sockets::open(config, protocol, &backend).await?;
+        let (sockets, contacts, connections) = Sockets::open(config, protocol, &backend)?;
         let server = Self {
             config: config.clone(),
             sockets,
@@ -142,7 +134,7 @@ impl<B> Server<B> {
             }
             Err(error) => {
                 // The caller may repair the directory, and start again at once.
-                self.sockets.ports.clone().close().await;
+                self.sockets.clients.clone().close().await;
                 Err(error)
             }
         }
@@ -173,7 +165,7 @@ impl<B> Server<B> {
         ));
 
         let runtime = self.config.runtime().clone();
-        let Self { sockets: Sockets { tcp, ports, .. }, files, mut upkeep, checked, .. } = self;
+        let Self { sockets: Sockets { tcp, clients, .. }, files, mut upkeep, checked, .. } = self;
         runtime.clone().spawn(async move {
             // The first poll of the node gives the gate its identity, before any connection.
             let running = async {
@@ -197,7 +189,7 @@ impl<B> Server<B> {
                 close();
             };
             _ = AssertUnwindSafe(runtime.blocking(close_directory)).catch_unwind().await;
-            ports.close().await;
+            clients.close().await;
             _ = ended.send(result);
         });
     }
@@ -224,14 +216,8 @@ async fn keep_up<B: Backend>(backend: Arc<B>, sockets: Sockets, files: Arc<Files
         sockets.tcp.until_rebuild(config.runtime()).await;
         backend.fail(StopError::WentBack);
     };
-    let reload = async {
-        // A host reloads the certificates for all its parts.
-        if config.part.is_none() {
-            sockets.security.clone().keep_reloading(config.runtime().clone()).await;
-        }
-    };
     let release = part::report_release(&*backend);
-    futures::join!(report_changes, stop_for_rebuild, files.keep_measuring(), reload, release);
+    futures::join!(report_changes, stop_for_rebuild, files.keep_measuring(), release);
 }
 
 pub(crate) async fn blocking<T: Send + 'static>(

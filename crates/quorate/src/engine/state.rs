@@ -12,6 +12,8 @@ pub(crate) mod pulse;
 pub(crate) mod query;
 pub(crate) mod replicated;
 pub(crate) mod reply;
+pub(crate) mod saveable;
+pub(crate) mod tables;
 pub(crate) mod threads;
 pub(crate) mod work;
 
@@ -25,6 +27,7 @@ use follow::Followers;
 use keeper::{Current, Keeper, Kept};
 use machine::erased::{AnyAnswer, AnyMachine, AnyState};
 use quorate_consensus::{Entry, Index, LogId, Payload};
+use quorate_core::Instant;
 use replicated::{Effect, Outcome, Unreadable};
 use reply::Reply;
 use work::{Answers, Report, Work, message_of};
@@ -35,7 +38,7 @@ use crate::engine::error::{ReadError, StopError, WriteError};
 use crate::engine::node::dispatcher::Progress;
 use crate::engine::protocol::batch::BatchAnswers;
 use crate::engine::protocol::entry::Member;
-use crate::engine::protocol::relay::{ChangeRequest, Delivery, StoreOrder};
+use crate::engine::protocol::relay::{ChangeRequest, Delivery, Effort, StoreOrder};
 use crate::engine::protocol::requests::Request;
 
 /// The state of one node.
@@ -55,6 +58,8 @@ pub(crate) struct State {
     max_watches: usize,
     /// Whether the state is at least as new as the cluster was when this node started.
     is_current: bool,
+    /// Times the commands. The time stands still for a state on the thread of the driver.
+    pub(crate) clock: fn() -> Instant,
 }
 
 /// The next task of the state.
@@ -122,6 +127,7 @@ impl State {
             followers: Followers::new(),
             max_watches: MIN_WATCHES,
             is_current: false,
+            clock: Instant::default,
         }
     }
 
@@ -215,6 +221,9 @@ impl State {
     fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Work>, StopError> {
         let mut work = Vec::new();
         let mut answers = Vec::new();
+        let mut commands = 0;
+        let callers_before = self.callers.len();
+        let began_at = (self.clock)();
         for Entry { index, term, payload } in entries {
             // After a start or a copy, a store is ahead of the deliveries.
             if index <= self.current.applied.index {
@@ -235,6 +244,7 @@ impl State {
                 // The failure of a store unwinds too, and `apply` may even have caught that.
                 self.current.replicated.state.check_store()?;
                 let effect = effect?;
+                commands += effect.commands();
                 self.progress.meter.time(Timed::Apply, stopwatch);
                 self.followers.publish();
                 // A client that has its answer may let another one write, whose stamp is checked.
@@ -252,8 +262,10 @@ impl State {
             }
             self.keeper.note_applied(&mut self.current)?;
         }
-        if !answers.is_empty() {
-            work.push(Work::Done(Report::Answers(answers)));
+        if self.callers.len() < callers_before {
+            let time = (self.clock)().saturating_duration_since(began_at);
+            let effort = Effort { applied: self.current.applied.index, commands, time };
+            work.push(Work::Done(Report::Answers(answers, effort)));
         }
         self.run_watches();
         Ok(work)
@@ -295,6 +307,7 @@ impl State {
                 }
             }
             Effect::Answer(request, Outcome::Unknown) => self.fail(request, WriteError::Unknown),
+            Effect::Answer(request, Outcome::Refused(error)) => self.fail(request, error),
             Effect::Answers(request, mut outcomes) => {
                 if let Some(Caller::Batch(caller, backlog)) = self.callers.remove(&request) {
                     outcomes.fit_into(&backlog);
@@ -344,6 +357,7 @@ impl State {
     /// Replaces the state by the snapshot that has arrived.
     fn restore(&mut self, last: LogId) -> Result<Vec<Work>, StopError> {
         let snapshot = std::mem::take(&mut self.incoming);
+        self.progress.saveable.note_snapshot(snapshot.bytes());
         guarded(last.index, || self.keeper.restore(&mut self.current, last, snapshot))?;
         Ok(self.note_replaced())
     }

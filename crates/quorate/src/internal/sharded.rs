@@ -13,11 +13,12 @@ use quorate_core::NodeId;
 use super::{Resources, Ticket};
 use crate::engine::admin::backup::{Backup, BackupError, sharded_backup};
 use crate::engine::admin::meter::{Kind, Outcome, Stopwatch, Timed};
+use crate::engine::config::NodeConfig;
 use crate::engine::node::dispatcher::Progress;
 use crate::engine::protocol::batch::{Batch, BatchAnswers};
 use crate::engine::protocol::calls::{Answer, Call, Operation};
 use crate::engine::server::service::{Authorizer, Backend, ClientService, value_of};
-use crate::{ClientError, Config, Health, ReadError, Status, StopError};
+use crate::{ClientError, Health, ReadError, Status, StopError};
 
 /// The work of a sharded node. Commands, queries and answers have its own formats.
 pub trait Ranges: Clone + Send + Sync + 'static {
@@ -116,7 +117,19 @@ impl<R: Ranges> Sharded<R> {
     }
 
     pub async fn change(&self, node: NodeId, address: Option<String>) -> Result<(), ClientError> {
-        self.count(Kind::Change, self.ranges.change(node, address).await)
+        let part = self.resources.config.part();
+        let is_removal = address.is_none();
+        // The ranges explain a malformed address.
+        if let Some(address) = address.as_ref().filter(|it| part.check_address(it).is_ok()) {
+            let listed = part.list_host(node, address).await;
+            listed.map_err(|reason| ClientError::Refused { reason })?;
+        }
+
+        self.count(Kind::Change, self.ranges.change(node, address).await)?;
+        if is_removal {
+            part.unlist_host(node).await;
+        }
+        Ok(())
     }
 
     pub async fn backup(&self) -> Result<Backup, BackupError> {
@@ -151,7 +164,7 @@ impl<R: Ranges> Sharded<R> {
 }
 
 impl<R: Ranges> Backend for Sharded<R> {
-    fn config(&self) -> &Config {
+    fn config(&self) -> &NodeConfig {
         &self.resources.config
     }
 

@@ -12,6 +12,7 @@ use quorate_transport::{Application, Driver};
 
 use super::{Buffered, Ranges, Sharded};
 use crate::engine::admin::meter::{Stopwatch, Timed};
+use crate::engine::config::NodeConfig;
 use crate::engine::node::Ending;
 use crate::engine::node::dispatcher::Progress;
 use crate::engine::node::remote::Backups;
@@ -22,14 +23,14 @@ use crate::engine::server::files::Files;
 use crate::engine::server::part::NodeOperations;
 use crate::engine::server::running::Runner;
 use crate::engine::server::service::{Authorizer, Backend as _};
-use crate::engine::server::{Driven, Server, Sockets, closing};
+use crate::engine::server::{Driven, Server, Sockets};
 use crate::engine::state::backlog::Backlogs;
 use crate::server::Opening;
-use crate::{ClusterId, Config, Reason, StartError, Status, StopError};
+use crate::{ClusterId, Reason, StartError, Status, StopError};
 
 /// The connections, the files and the meter of a node.
 pub struct Resources {
-    pub(super) config: Config,
+    pub(super) config: NodeConfig,
     pub(super) authorizer: Authorizer,
     pub(super) backlogs: Backlogs,
     pub(super) backups: Backups,
@@ -47,7 +48,7 @@ pub struct Running<R> {
     pub ending: Ending,
     presence: Arc<oneshot::Sender<()>>,
     /// The handle of a part keeps its host running.
-    _host: Option<crate::Host>,
+    host: Option<crate::Host>,
 }
 
 impl<R: Ranges> Running<R> {
@@ -60,14 +61,23 @@ impl<R: Ranges> Running<R> {
             awaits_copies: self.backend.config().is_restore_unconfirmed().into(),
             _alive: Arc::clone(&self.presence),
         };
-        let host = opening.attach(operations).await.map_err(StartError::Host)?;
-        Ok(Self { _host: Some(host), ..self })
+        let host = opening.attach(operations).await?;
+        Ok(Self { host: Some(host), ..self })
+    }
+
+    /// Waits until the node has ended, and with it a host of its own.
+    pub async fn stopped(&self) -> Result<(), StopError> {
+        let outcome = self.ending.clone().await;
+        if let Some(host) = &self.host {
+            host.stopped_if_private().await;
+        }
+        outcome
     }
 }
 
 impl<R: Ranges> Server<Sharded<R>> {
-    pub async fn open_sharded(config: &Config) -> Result<(Self, Arc<Resources>), StartError> {
-        let (server, mut contacts) = Self::open(config, SHARDED_PROTOCOL).await?;
+    pub fn open_sharded(config: &NodeConfig) -> Result<(Self, Arc<Resources>), StartError> {
+        let (server, mut contacts) = Self::open(config, SHARDED_PROTOCOL)?;
         let resources = Arc::new(Resources {
             config: config.clone(),
             authorizer: Authorizer::new(config),
@@ -122,8 +132,7 @@ impl<R: Ranges> Server<Sharded<R>> {
         let ending =
             result.map(|result| result.unwrap_or(Err(StopError::Aborted))).boxed().shared();
         let presence = Arc::new(presence);
-        closing::register(&backend.resources.config, Arc::downgrade(&presence), ending.clone());
-        Running { backend, ending, presence, _host: None }
+        Running { backend, ending, presence, host: None }
     }
 }
 

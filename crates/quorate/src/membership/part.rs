@@ -11,7 +11,7 @@ use quorate_membership::{Cluster, Config, Instant};
 use quorate_transport::directory::StartError;
 
 use super::task::{HostedMember, member_address};
-use crate::running::listen;
+use crate::running::{CoreConfig, listen};
 use crate::server::{Host, Kind, Members, Operations, PartStatus, Value, gauge};
 
 impl host::ClusterHost<crate::host::Marker> for Host {
@@ -22,7 +22,7 @@ impl host::ClusterHost<crate::host::Marker> for Host {
         let part = opening.part().clone();
         let runtime = part.peer_runtime();
         let mut table = part.settings();
-        let of_part = crate::running::Config::of_part(&part, &mut table)?;
+        let of_part = CoreConfig::of_part(&part, &mut table)?;
 
         let mut config = Config::new(part.node(), member_address(&part, part.node()));
         tune(&mut config);
@@ -39,7 +39,7 @@ impl host::ClusterHost<crate::host::Marker> for Host {
 
         let agent = Agent::new(config, || runtime.random());
         let agent = agent.map_err(|error| StartError::Core(error.into()))?;
-        let (environment, sockets) = listen(&of_part, KIND.name, runtime.clone())?;
+        let (environment, sockets) = listen(&of_part, &KIND.name, runtime.clone())?;
         let (wakes, woken) = mpsc::channel(0);
         let member = Arc::new(HostedMember {
             agent: agent.clone(),
@@ -129,4 +129,4 @@ impl Drop for ClusterPart {
     }
 }
 
-const KIND: Kind = Kind { name: "cluster", members: Members::Stateless };
+const KIND: Kind = Kind::new("cluster", Members::Stateless);

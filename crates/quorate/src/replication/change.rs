@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::{NodeId, RequestError};
-use quorate_transport::tcp::AddressError;
 use tokio::sync::{Mutex, oneshot};
 
 use crate::running::{Environment, Running};
+use crate::server::Part;
 
 /// A change of the members.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,12 +36,12 @@ pub(super) struct Membership {
 
 impl Change {
     /// Returns an addition, if `address` has a valid form.
-    pub(super) fn add(node: NodeId, address: String) -> Result<Self, RequestError> {
+    pub(super) fn add(part: &Part, node: NodeId, address: String) -> Result<Self, RequestError> {
         if address.len() > ADDRESS_BYTES_MAX {
             let reason = format!("an address has at most {ADDRESS_BYTES_MAX} bytes");
             return Err(RequestError::refused(reason));
         }
-        AddressError::check(&address).map_err(RequestError::refused)?;
+        part.check_address(&address).map_err(RequestError::refused)?;
         Ok(Self::Add { node, address })
     }
 }
@@ -100,26 +100,54 @@ impl Membership {
 pub(super) async fn run_detached<P, A, F>(
     running: &Running<P, A>,
     changing: &Arc<Mutex<()>>,
-    change: impl FnOnce(Running<P, A>) -> F,
+    change: Change,
+    run: impl FnOnce(Running<P, A>) -> F,
 ) -> Result<(), RequestError>
 where
     F: Future<Output = Result<(), RequestError>> + Send + 'static,
 {
-    if running.environment().part().is_some() {
-        return Err(RequestError::refused(FIXED_ON_HOST));
-    }
-
     let turn = Arc::clone(changing).lock_owned().await;
+    let part = running.environment().part().clone();
     let (sender, outcome) = oneshot::channel();
     running.spawn(|running| {
-        let change = change(running);
+        let changing = run(running);
         async move {
-            let outcome = change.await;
+            let outcome = with_host(&part, change, changing).await;
             drop(turn);
             _ = sender.send(outcome);
         }
     });
     outcome.await.map_err(|_| RequestError::unknown("the replica has stopped"))?
+}
+
+/// Runs `changing`, and keeps the hosts in step with it.
+async fn with_host(
+    part: &Part,
+    change: Change,
+    changing: impl Future<Output = Result<(), RequestError>>,
+) -> Result<(), RequestError> {
+    match change {
+        // A known host keeps its address, because the change may be refused.
+        Change::Add { node, .. } if part.hosts().contains_key(&node) => changing.await,
+        Change::Add { node, address } => {
+            let listed = part.list_host(node, &address).await;
+            listed.map_err(|reason| RequestError::NotReady { reason })?;
+
+            let mut outcome = changing.await;
+            if let Err(RequestError::Refused { reason }) = &mut outcome {
+                if let Some(cause) = part.why_unreachable(node) {
+                    *reason = format!("{reason} ({cause})");
+                }
+                part.unlist_host(node).await;
+            }
+            outcome
+        }
+        Change::Remove(node) => {
+            changing.await?;
+            part.unlist_host(node).await;
+            Ok(())
+        }
+    }
 }
 
 /// A failure after the first step may have left a part of the change in effect.
@@ -131,8 +159,8 @@ pub(super) fn unfinished(error: RequestError) -> RequestError {
     }
 }
 
-pub(super) const FIXED_ON_HOST: &str = "the members of a replica on a host are fixed: a new \
-                                        machine takes the id of the one that it replaces";
+pub(super) const START_NEW_NODE: &str =
+    "correct the address, or start the node there with an empty directory and the members as peers";
 
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 

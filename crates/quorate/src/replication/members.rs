@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_core::{NodeId, RequestError, Timer as _};
 
 use super::Replica;
-use super::change::{self, Change, PROBE_INTERVAL, unfinished};
+use super::change::{self, Change, PROBE_INTERVAL, START_NEW_NODE, unfinished};
 
 /// The condition that ends a series of probes.
 #[derive(Clone, Copy, PartialEq)]
@@ -20,14 +20,13 @@ impl Replica {
     /// Adds a running node as a replica and a voter, and waits until it is in sync. Call it at any
     /// member. Appends continue meanwhile.
     ///
-    /// Start the node on an empty directory, with all members and itself as its peers, and with
-    /// the [`founders`](super::ReplicaConfig::founders) of the log. The members store its address,
-    /// so they need no restart. A founder that is down during the first change votes again only
-    /// once it has heard from all members.
+    /// Start the node on an empty directory, with all members and itself as its peers. The members
+    /// store its address, so they need no restart. A founder that is down during the first change
+    /// votes again only once it has heard from all members.
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] for a part of a host, an address or a removed id that cannot be
+    /// [`RequestError::Refused`] for an address or a removed id that cannot be
     /// used, or a 17th member, and unless the node answers at `address` and a majority of the
     /// future members answers. Nothing has changed then.
     ///
@@ -45,10 +44,7 @@ impl Replica {
     ///
     /// async fn replace(member: &Replica) -> Result<Replica, Box<dyn std::error::Error>> {
     ///     let peers = [1, 2, 3, 4].map(|n| (NodeId(n), format!("127.0.0.1:710{n}")));
-    ///     let fourth = Replica::start_with(Config::new(NodeId(4), "log/4", peers), |options| {
-    ///         options.founders = [1, 2, 3].map(NodeId).into();
-    ///     })
-    ///     .await?;
+    ///     let fourth = Replica::start(Config::new(NodeId(4), "log/4", peers)).await?;
     ///
     ///     member.add_member(NodeId(4), "127.0.0.1:7104").await?;
     ///     member.remove_member(NodeId(3)).await?;
@@ -60,7 +56,8 @@ impl Replica {
         node: NodeId,
         address: impl ToString,
     ) -> Result<(), RequestError> {
-        self.change(Change::add(node, address.to_string())?).await?;
+        self.change(Change::add(self.running.environment().part(), node, address.to_string())?)
+            .await?;
         self.wait_for(move |view| view.roles.as_ref()?.in_sync.get(&node).map(drop)).await
     }
 
@@ -69,7 +66,7 @@ impl Replica {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] for a part of a host, this node or an unknown one, and a working
+    /// [`RequestError::Refused`] for this node or an unknown one, and a working
     /// primary, which must [`transfer`](Self::transfer) first. The same if too few copies would
     /// remain, or no majority of the remaining members answers. `Unknown` if a step takes longer
     /// than `append_timeout`: repeat the call.
@@ -84,7 +81,7 @@ impl Replica {
     }
 
     async fn change(&self, change: Change) -> Result<(), RequestError> {
-        change::run_detached(&self.running, &self.changing, |running| {
+        change::run_detached(&self.running, &self.changing, change.clone(), |running| {
             let replica = Self { running, ..self.clone() };
             async move {
                 let outcome = replica.run_change(&change).await;
@@ -176,8 +173,5 @@ impl Replica {
         step.await?
     }
 }
-
-const START_NEW_NODE: &str = "correct the address, or start the node there with the `founders` of \
-                              the log and all members as its peers";
 
 const NO_QUORUM: &str = "too few nodes answer: start or remove dead members first";

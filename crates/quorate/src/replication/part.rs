@@ -4,6 +4,7 @@
 use std::fmt::Display;
 
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use quorate_replication::primary::{Role, Roles};
 use quorate_transport::directory::StartError;
 
@@ -12,12 +13,14 @@ use super::callers::Callers;
 use super::combined::Combined;
 use super::start::{Authority, launch};
 use super::{Replica, ReplicaConfig};
-use crate::running::{Config, Family};
-use crate::server::{Host, Kind, Members, Opening, PartStatus, Recovery, Value, gauge};
+use crate::running::{CoreConfig, Family};
+use crate::server::{
+    Host, Kind, MemberChange, Members, Opening, Part, PartStatus, Recovery, Value, gauge,
+};
 
 impl Replica {
-    /// Starts a replica as the part `name` of `host`. The members are fixed at the bootstrap, so a
-    /// new machine takes the id of the one that it replaces.
+    /// Starts a replica as the part `name` of `host`. [`Host::add`] and [`Host::remove`] change
+    /// its members too.
     ///
     /// The part's table in the host settings accepts `min_in_sync`, `heartbeat_interval`,
     /// `primary_timeout`, `max_lag`, `append_timeout`, `max_entry_bytes`, `max_cache_bytes` and
@@ -40,12 +43,8 @@ impl Replica {
         name: &str,
         tune: impl FnOnce(&mut ReplicaConfig),
     ) -> Result<Self, StartError> {
-        let opening = host.open_part(name, KIND).await?;
-        let authority = match opening.part().recovery() {
-            Some(Recovery::Survivor) => Authority::NewRegister,
-            Some(Recovery::AcceptsLoss) | None => Authority::Register,
-        };
-        Self::start_part(&opening, tune, authority).await?.attach(opening).await
+        let (opening, replica) = Self::open(host, name, tune, Authority::Register).await?;
+        replica.attach(opening).await
     }
 
     /// Like [`on_with`](Self::on_with), with an `authority` as for
@@ -68,21 +67,32 @@ impl Replica {
         F: Future<Output = Result<Roles, E>> + Send + 'static,
         E: Display + 'static,
     {
-        let opening = host.open_part(name, KIND).await?;
-        let replica = Self::start_part(&opening, tune, Authority::External).await?;
+        let (opening, replica) = Self::open(host, name, tune, Authority::External).await?;
         replica.running.spawn_for_user(|running| consult(running, authority).map(drop))?;
         replica.attach(opening).await
     }
 
-    async fn start_part(
-        opening: &Opening,
+    pub(super) async fn open(
+        host: &Host,
+        name: &str,
         tune: impl FnOnce(&mut ReplicaConfig),
-        authority: Authority,
-    ) -> Result<Self, StartError> {
-        let mut table = opening.part().settings();
-        let config = Config::of_part(opening.part(), &mut table)?;
+        mut authority: Authority,
+    ) -> Result<(Opening, Self), StartError> {
+        let mut tuned = ReplicaConfig::tuned(host.node(), host.path_of(name).as_deref(), tune);
+        let founders = Some(tuned.founders.clone()).filter(|founders| !founders.is_empty());
+        let kind = Kind { names_founders: true, ..Kind::new("replica", Members::Managed) };
+        let opening = host.open_part_of(name, kind, founders).await?;
+        if authority == Authority::NewRegister {
+            prepare_recovery(opening.part()).await?;
+        }
+        if authority == Authority::Register && opening.part().recovery() == Some(Recovery::Survivor)
+        {
+            authority = Authority::NewRegister;
+        }
 
-        let mut tuned = ReplicaConfig::tuned(&config, tune);
+        let mut table = opening.part().settings();
+        let config = CoreConfig::of_part(opening.part(), &mut table)?;
+
         let settings = &mut tuned.replica;
         table.set("min_in_sync", &mut settings.min_in_sync, Value::count)?;
         table.set("heartbeat_interval", &mut settings.heartbeat_interval, Value::duration)?;
@@ -93,16 +103,32 @@ impl Replica {
         table.set("max_cache_bytes", &mut settings.max_cache_bytes, Value::bytes)?;
         table.check_rest()?;
 
-        launch(config, tuned, authority).await
+        Ok((opening, launch(config, tuned, authority).await?))
     }
 
-    async fn attach(self, opening: Opening) -> Result<Self, StartError> {
-        Ok(Self { running: self.running.attach(opening, ReplicaPart).await?, ..self })
+    pub(super) async fn attach(self, opening: Opening) -> Result<Self, StartError> {
+        let family = ReplicaPart(self.clone());
+        Ok(Self { running: self.running.attach(opening, family).await?, ..self })
     }
 }
 
+/// Makes the peers in the settings the hosts of a log that `Replica::recover` continues.
+async fn prepare_recovery(part: &Part) -> Result<(), StartError> {
+    if !part.has_data() {
+        return Err(StartError::NoData { path: part.place().path().to_owned() });
+    }
+    let peers = &part.host_config().peers;
+    if !part.members().iter().eq(peers.keys()) {
+        let reason = "a recovery makes the peers the founders: list them, at all nodes".to_owned();
+        return Err(StartError::Invalid { key: "founders", reason });
+    }
+
+    let failed = |reason| StartError::Part { name: part.name().to_owned(), reason };
+    part.replace_hosts().await.map_err(failed)
+}
+
 /// Supplies the replica's readiness and metrics to the host.
-struct ReplicaPart;
+struct ReplicaPart(Replica);
 
 impl Family<Combined, Callers> for ReplicaPart {
     fn describe(_: &mut Combined, callers: &mut Callers, status: &mut PartStatus) {
@@ -132,6 +158,18 @@ impl Family<Combined, Callers> for ReplicaPart {
         ]
         .concat()
     }
-}
 
-const KIND: Kind = Kind { name: "replica", members: Members::Fixed };
+    fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        let Self(replica) = self;
+        Box::pin(async move {
+            let changed = match change {
+                // The hosts store a new address themselves.
+                MemberChange::Add { node, .. } if replica.members().contains(&node) => Ok(()),
+                MemberChange::Add { node, address } => replica.add_member(node, address).await,
+                MemberChange::Remove { node, .. } if !replica.members().contains(&node) => Ok(()),
+                MemberChange::Remove { node, .. } => replica.remove_member(node).await,
+            };
+            changed.map_err(|error| error.to_string())
+        })
+    }
+}

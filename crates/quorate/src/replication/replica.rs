@@ -6,21 +6,20 @@ use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use quorate_core::{Bytes, Instant, NodeId, RequestError};
 use quorate_replication::Copies;
 use quorate_replication::primary::{self, Answer, Entries, Index, LogStore, Role, Roles};
 use quorate_transport::directory::{StartError, StopError};
 use tokio::sync::{Mutex, oneshot};
 
-use super::authority::consult;
 use super::callers::{Callers, Queued};
 use super::combined::Combined;
 use super::cursor::Cursors;
-use super::start::{Authority, start};
+use super::start::Authority;
 use super::status::View;
 use super::{AppendError, ReadError, ReplicaConfig, ReplicaStatus, watch};
-use crate::running::{Config, Running};
+use crate::running::Running;
+use crate::server::{Config, Host};
 
 /// One replica of a log, with threads of its own. Cheap to clone. The [front page](crate) has an
 /// example.
@@ -78,7 +77,10 @@ impl Replica {
         config: Config,
         tune: impl FnOnce(&mut ReplicaConfig),
     ) -> Result<Self, StartError> {
-        start(config, tune, Authority::Register).await
+        Host::start_private(config, None, |host, name| async move {
+            Self::on_with(&host, name, tune).await
+        })
+        .await
     }
 
     /// Like [`start_with`](Self::start_with), but recovers the log from this directory after a
@@ -99,11 +101,14 @@ impl Replica {
     ///
     /// See [`StartError`]. It is `NoData` for a directory without a node.
     pub async fn recover(
-        mut config: Config,
+        config: Config,
         tune: impl FnOnce(&mut ReplicaConfig),
     ) -> Result<Self, StartError> {
-        config.creates_directory = false;
-        start(config, tune, Authority::NewRegister).await
+        Host::start_private(config, None, |host, name| async move {
+            let (opening, replica) = Self::open(&host, name, tune, Authority::NewRegister).await?;
+            replica.attach(opening).await
+        })
+        .await
     }
 
     /// Like [`start_with`](Self::start_with), but stores the roles in a `quorate::Node` or another
@@ -111,7 +116,7 @@ impl Replica {
     ///
     /// `authority` is called with each proposal. It must atomically store the proposal if it has no
     /// roles yet, or else run [`Roles::compare_and_set`], and return the resulting roles. Its
-    /// future runs on the replica's tokio runtime, must not block, and is dropped after 10 s.
+    /// future runs on a separate thread, must not block, and is dropped after 10 s.
     /// Errors appear as warnings in the status.
     ///
     /// # Errors
@@ -162,9 +167,10 @@ impl Replica {
         F: Future<Output = Result<Roles, E>> + Send + 'static,
         E: Display + 'static,
     {
-        let replica = start(config, tune, Authority::External).await?;
-        replica.running.spawn(|running| consult(running, authority).map(drop));
-        Ok(replica)
+        Host::start_private(config, None, |host, name| async move {
+            Self::on_with_authority(&host, name, tune, authority).await
+        })
+        .await
     }
 
     /// Appends `data` at the primary, and waits until it has these durable `copies`.
@@ -181,7 +187,14 @@ impl Replica {
         let outcome = self.running.request(move |core, callers, called_at, caller| {
             callers.append(core, Queued { data, copies, called_at, caller });
         });
-        outcome.await?
+        let outcome = outcome.await?;
+
+        if matches!(outcome, Err(AppendError::Refused(primary::AppendError::DiskFull)))
+            && let Some(cause) = self.running.environment().missing_resource()
+        {
+            return Err(RequestError::not_ready(cause).into());
+        }
+        outcome
     }
 
     /// Returns committed entries from the index `first` on: at least one, and up to 1 MiB. Waits

@@ -12,12 +12,12 @@ use quorate_wal::data_dir::{DataDir, OnRollback};
 
 use super::Replica;
 use super::callers::Callers;
-use super::change::FIXED_ON_HOST;
 use super::combined::{Combined, Setup, Write};
 use super::status::View;
 use super::stores::Stores;
 use crate::replication::watch;
-use crate::running::{Boot, Config, Environment, Running};
+use crate::running::{Boot, CoreConfig, Environment, Running};
+use crate::server::config::name_with_ids;
 
 /// The settings that [`Replica::start_with`] lets its caller change.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -31,8 +31,8 @@ pub struct ReplicaConfig {
     /// With serde, missing keys get the defaults of `quorate-wal`, whatever the size of the disk.
     pub log: quorate_wal::Config,
     /// The members with which the log began, including those that were removed since. They identify
-    /// the log, so set them on every node whose [peers](Config::peers) are other nodes. A node that
-    /// is not a founder waits for [`Replica::add_member`]. Default: empty, which means the peers.
+    /// the log, and the hosts remember them. A node that is not a founder waits for
+    /// [`Replica::add_member`]. Default: empty, which means the first hosts.
     pub founders: BTreeSet<NodeId>,
 }
 
@@ -64,26 +64,17 @@ struct Parts {
 }
 
 impl ReplicaConfig {
-    pub(super) fn tuned(config: &Config, tune: impl FnOnce(&mut Self)) -> Self {
-        let log = config.place().system_path().map_or_else(LogStore::config, fitted_log_config);
+    pub(super) fn tuned(node: NodeId, path: Option<&Path>, tune: impl FnOnce(&mut Self)) -> Self {
+        let log = path.map_or_else(LogStore::config, fitted_log_config);
         let mut tuned =
-            Self { replica: primary::Config::new(config.node), log, founders: BTreeSet::new() };
+            Self { replica: primary::Config::new(node), log, founders: BTreeSet::new() };
         tune(&mut tuned);
         tuned
     }
 }
 
-pub(super) async fn start(
-    config: Config,
-    tune: impl FnOnce(&mut ReplicaConfig),
-    authority: Authority,
-) -> Result<Replica, StartError> {
-    let tuned = ReplicaConfig::tuned(&config, tune);
-    launch(config, tuned, authority).await
-}
-
 pub(super) async fn launch(
-    mut config: Config,
+    mut config: CoreConfig,
     tuned: ReplicaConfig,
     authority: Authority,
 ) -> Result<Replica, StartError> {
@@ -94,15 +85,13 @@ pub(super) async fn launch(
 
     let mut setup = Setup {
         node: config.node,
-        founders: founders(&config, &tuned, authority)?,
+        founders: config.part.members().clone(),
         peers: config.peers.clone(),
         has_external_authority: authority == Authority::External,
         ..Setup::default()
     };
     let protocol = match authority {
-        Authority::Register | Authority::NewRegister => {
-            Config::name_with_ids("replica", &setup.founders)
-        }
+        Authority::Register | Authority::NewRegister => name_with_ids("replica", &setup.founders),
         Authority::External => EXTERNAL_PROTOCOL.to_owned(),
     };
     if authority == Authority::NewRegister && !tuned.founders.is_empty() {
@@ -131,9 +120,6 @@ pub(super) async fn launch(
             let stores =
                 Stores::open(place, environment.runtime(), tuned.log.clone(), accepts_loss)?;
             if let Some(roster) = stores.roster() {
-                if environment.part().is_some() {
-                    return Err(FIXED_ON_HOST.into());
-                }
                 // The check for a rollback comes next, and must ask the present members. A rebuild
                 // needs their addresses too.
                 setup.peers = roster.peers(&setup.peers);
@@ -166,26 +152,6 @@ pub(super) async fn launch(
         changing: Arc::default(),
         cursors: Arc::default(),
     })
-}
-
-fn founders(
-    config: &Config,
-    tuned: &ReplicaConfig,
-    authority: Authority,
-) -> Result<BTreeSet<NodeId>, StartError> {
-    let peers = config.peers.keys().copied().collect();
-    if tuned.founders.is_empty() || tuned.founders == peers {
-        return Ok(peers);
-    }
-
-    let invalid = |reason: &str| StartError::Invalid { key: "founders", reason: reason.to_owned() };
-    if config.part.is_some() {
-        return Err(invalid(FIXED_ON_HOST));
-    }
-    if authority == Authority::NewRegister {
-        return Err(invalid("a recovery makes the peers the founders: list them, at all nodes"));
-    }
-    Ok(tuned.founders.clone())
 }
 
 async fn tick(running: Running<Combined, Callers>, interval: Duration) {
@@ -271,8 +237,7 @@ fn build(
 const EXTERNAL_PROTOCOL: &str = "replica-with-authority";
 
 const FORK_REMEDY: &str = "move all directories away but the one whose log is to continue, and \
-                           start its node once with `Replica::recover`; for a part of a host, run \
-                           `quorate recover`";
+                           run `quorate recover` for its node";
 
 const INSPECT_INTERVAL: Duration = Duration::from_secs(1);
 

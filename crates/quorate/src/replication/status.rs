@@ -56,10 +56,10 @@ impl View {
     fn problem_of_roles(&self, min_in_sync: usize) -> Option<&'static str> {
         let Some(roles) = &self.roles else {
             return Some(
-                "the authority has not answered yet: a register needs a majority of the nodes, \
-                 and all of them for a new directory; if most directories are lost, start the \
-                 node with the best one by `Replica::recover`; for a part of a host, run \
-                 `quorate recover`; if the members have changed, list the present ones in `peers`",
+                "the authority has not answered yet: a register needs a majority of the nodes, and \
+                 all of them for a new directory; if most directories are lost, run `quorate \
+                 recover` for the node with the best one; if the members have changed, list the \
+                 present ones in `peers`",
             );
         };
         match self.log.role {

@@ -23,8 +23,8 @@ use self::agreement::LAYOUT_KEY;
 use self::callers::{Call, Callers, Operation};
 use self::peers::View;
 use crate::replication::watch;
-use crate::running::{Config, Running};
-use crate::server::Part;
+use crate::running::Running;
+use crate::server::{Config, Host};
 
 /// One replica of a key-value store without a leader, with threads of its own. Cheap to clone. The
 /// [front page](crate) has an example.
@@ -81,8 +81,10 @@ impl Store {
         config: Config,
         tune: impl FnOnce(&mut leaderless::Config),
     ) -> Result<Self, StartError> {
-        let settings = start::settings(&config, tune)?;
-        start::launch(config, settings).await
+        Host::start_private(config, None, |host, name| async move {
+            Self::on_with(&host, name, tune).await
+        })
+        .await
     }
 
     /// Waits until a replica with a new or restored directory has copied from all its peers,
@@ -94,7 +96,7 @@ impl Store {
     /// If the replica has stopped, or knows that it is removed or
     /// [outdated](leaderless::Condition::Outdated).
     pub async fn ready(&self) -> Result<(), Failed> {
-        self.running.released().await.map_err(|error| self.failure(&error))?;
+        self.running.released().await.map_err(|error| Self::failure(&error))?;
 
         let after_rebuild = |view: &View| match view.readiness {
             Err(Refused::Refilling) => None,
@@ -215,7 +217,7 @@ impl Store {
             let entries = core.iter(after.as_deref()).filter(|(key, _)| key != LAYOUT_KEY);
             Ok(entries.take(limit).map(|(key, found)| (key, found.values)).collect())
         });
-        page.await.map_err(|error| self.failure(&error))?
+        page.await.map_err(|error| Self::failure(&error))?
     }
 
     /// Returns the values that were in the directory after a rollback, but that no peer has.
@@ -228,7 +230,7 @@ impl Store {
     /// If the replica has stopped.
     pub async fn set_aside(&self) -> Result<Vec<(Bytes, Vec<Bytes>)>, Failed> {
         let listed = self.running.with(|core, _, _| core.set_aside().collect());
-        listed.await.map_err(|error| self.failure(&error))
+        listed.await.map_err(|error| Self::failure(&error))
     }
 
     /// Drops the values that are [set aside](Self::set_aside). They may reappear after a crash.
@@ -241,7 +243,7 @@ impl Store {
             core.discard_set_aside();
             callers.report_rollback(core);
         });
-        discarded.await.map_err(|error| self.failure(&error))
+        discarded.await.map_err(|error| Self::failure(&error))
     }
 
     /// Returns the state of the replica. Does not wait behind requests.
@@ -274,10 +276,8 @@ impl Store {
         self.running.stopped().await
     }
 
-    fn failure(&self, error: &RequestError) -> Failed {
-        let is_outsider = self.running.environment().part().is_some_and(Part::is_outsider);
+    fn failure(error: &RequestError) -> Failed {
         match error {
-            RequestError::NotReady { .. } if is_outsider => Refused::NoMember.into(),
             RequestError::NotReady { .. } => Refused::Held.into(),
             _ => Failed::Stopped,
         }
@@ -305,7 +305,7 @@ impl Store {
         let outcome = self.running.request(move |core, callers, called_at, caller| {
             callers.call(core, Call { key, operation, copies, called_at, caller });
         });
-        outcome.await.map_err(|error| self.failure(&error))?
+        outcome.await.map_err(|error| Self::failure(&error))?
     }
 }
 

@@ -32,6 +32,12 @@ impl Barrier {
 
     /// Pauses the node and takes an image. The node resumes when `Capture::pause` is dropped.
     pub(crate) async fn capture(self: Arc<Self>, environment: &Environment) -> io::Result<Capture> {
+        if self.logs.is_empty() {
+            return Err(io::Error::other(
+                "it has a storage of its own, which the host cannot read",
+            ));
+        }
+
         // An image does not record that its directory was rolled back or rejected. A node that is
         // restored from it would trust the stale data.
         if let Some(rollback) = environment.rollback() {

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use quorate_transport::directory::{self, OwnDirectory, StartError};
 use quorate_wal::data_dir::DataDir;
 
-use crate::running::{Config, Environment};
+use crate::running::{CoreConfig, Environment};
 
-impl Config {
+impl CoreConfig {
     /// Gives this node's directory the name `protocol`, if `is_former` accepts its present one. Any
     /// other directory stays as it is, for the start to refuse.
     #[doc(hidden)]
@@ -17,7 +17,6 @@ impl Config {
         is_former: impl Fn(&str) -> bool,
         protocol: &str,
     ) -> Result<(), StartError> {
-        self.check(protocol)?;
         let renamed = self.directory(protocol);
         let Some(files) = DataDir::find(self.place()).map_err(renamed.failed())? else {
             return Ok(());
@@ -37,11 +36,10 @@ impl Config {
         let mut settings = directory::Config::new(&self.data, protocol);
         settings.place = self.place();
         settings.owner = format!("{} {protocol} {}", self.node, self.cluster);
-        settings.creates_directory = self.creates_directory;
         settings.accept_lost_records = self.accept_lost_records;
         settings.on_rollback = self.on_rollback;
-        settings.is_part = self.part.is_some();
-        settings.is_recovering = self.part.as_ref().is_some_and(|part| part.recovery().is_some());
+        settings.is_part = true;
+        settings.is_recovering = self.accept_lost_records;
         settings.health = directory::Health::new(self.node);
         settings
     }
@@ -52,7 +50,7 @@ impl Config {
 /// closed. Returns that subdirectory, if there is one.
 pub(crate) fn prepare_rebuild(
     directory: &mut OwnDirectory,
-    config: &Config,
+    config: &CoreConfig,
     environment: &Environment,
 ) -> Result<Option<PathBuf>, StartError> {
     let records = &config.rollback_records;

@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_core::witness::Witness as _;
-use quorate_core::{Instant, NodeId};
+use quorate_core::{Instant, NodeId, RequestError};
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::directory;
 use quorate_transport::directory::StartError;
@@ -17,20 +18,20 @@ use quorate_wal::data_dir::{OnRollback, Place, Run};
 
 use crate::running::gate::{NOT_ANSWERED, PeerGate, Peers};
 use crate::running::pins::{self, Pin, Pins, Succession};
+use crate::running::rejection::Rejection;
 use crate::running::trials::Trials;
-use crate::running::{Config, Status};
-use crate::server::Part;
-use crate::server::security::Security;
+use crate::running::{CoreConfig, Status};
+use crate::server::{Part, REFUSED};
 
 /// The arguments for the constructor of a core, whose records have the type `R`.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Boot<R> {
     /// The settings of the node.
-    pub config: Config,
+    pub config: CoreConfig,
     /// The records that were replayed from the log, oldest first.
     pub records: Vec<R>,
-    /// Whether synced records may be missing at the end: see [`Config::accept_lost_records`].
+    /// Whether synced records may be missing at the end: see [`CoreConfig::accept_lost_records`].
     pub has_lost_records: bool,
     /// A new random number for each start.
     pub seed: u64,
@@ -45,27 +46,21 @@ pub struct Boot<R> {
 pub struct Environment {
     pub(crate) node: NodeId,
     runtime: AnyRuntime,
-    pub(crate) part: Option<Part>,
-    security: Security,
+    pub(crate) part: Part,
     pub(crate) tcp: Tcp,
     gate: Arc<PeerGate>,
     /// The settings of the directory, with all warnings of the node.
     pub(crate) directory: Arc<directory::Config>,
     trials: Arc<Trials>,
+    /// `None` unless the node remembers rejections. Locked during I/O.
+    rejection: Arc<Mutex<Option<Rejection>>>,
     #[cfg(feature = "tracing")]
-    events: Arc<parking_lot::Mutex<crate::running::events::PeerEvents>>,
-}
-
-/// The connections of a node.
-pub(crate) struct Network {
-    pub(crate) security: Security,
-    pub(crate) tcp: Tcp,
-    pub(crate) gate: Arc<PeerGate>,
+    events: Arc<Mutex<crate::running::events::PeerEvents>>,
 }
 
 impl<R> Boot<R> {
     /// Makes this node reject any peer that returns with a different data directory, until that
-    /// peer starts with [`Config::accept_lost_records`].
+    /// peer is [recovered](crate::host::HostBuilder::recover).
     ///
     /// Call this on every node if the core cannot rebuild a node from an empty directory. The ids
     /// of the directories are stored in the file `PEERS`.
@@ -88,6 +83,20 @@ impl<R> Boot<R> {
     /// As for [`pin_directories`](Self::pin_directories).
     pub fn reject_former_directories(&self) -> Result<(), StartError> {
         self.pin(Succession::ByAge)
+    }
+
+    /// Makes [`Environment::rejected_by`] outlast a restart, for a core that acknowledges writes
+    /// without a peer.
+    #[doc(hidden)]
+    pub fn remember_rejections(&self) -> Result<(), StartError> {
+        let rejection = Rejection::read(self.config.place());
+        let mut rejection = rejection.map_err(self.environment.directory.failed())?;
+        // With the consent of an operator, the peers accept the directory.
+        if self.config.accept_lost_records {
+            rejection.forget();
+        }
+        *self.environment.rejection.lock() = Some(rejection);
+        Ok(())
     }
 
     fn pin(&self, succession: Succession) -> Result<(), StartError> {
@@ -116,19 +125,20 @@ impl<R> Boot<R> {
 
 impl Environment {
     pub(crate) fn new(
-        config: &Config,
+        config: &CoreConfig,
         protocol: &str,
         runtime: AnyRuntime,
-        Network { security, tcp, gate }: Network,
+        tcp: Tcp,
+        gate: Arc<PeerGate>,
     ) -> Self {
         Self {
             node: config.node,
             trials: Arc::new(Trials::new(runtime.clone(), tcp.clone(), Arc::clone(&gate))),
+            rejection: Arc::default(),
             #[cfg(feature = "tracing")]
             events: Arc::default(),
             runtime,
             part: config.part.clone(),
-            security,
             tcp,
             gate,
             directory: Arc::new(config.directory(protocol)),
@@ -143,8 +153,8 @@ impl Environment {
 
     #[doc(hidden)]
     #[must_use]
-    pub const fn part(&self) -> Option<&Part> {
-        self.part.as_ref()
+    pub const fn part(&self) -> &Part {
+        &self.part
     }
 
     #[doc(hidden)]
@@ -174,20 +184,22 @@ impl Environment {
         let known = &mut self.gate.peers.lock().reasons;
         for former in known.keys().filter(|node| !peers.contains_key(node)) {
             // The empty address makes the host stop dialing the peer.
-            if let Some(part) = &self.part {
-                part.set_peer(&self.tcp, *former, "");
-            }
+            self.part.set_peer(&self.tcp, *former, "");
             self.tcp.remove_peer(*former);
         }
         known.retain(|node, _| peers.contains_key(node));
 
         for (node, address) in peers.iter().filter(|(node, _)| **node != self.node) {
             known.entry(*node).or_insert_with(|| NOT_ANSWERED.to_owned());
-            match &self.part {
-                Some(part) => part.set_peer(&self.tcp, *node, address),
-                None => self.tcp.set_peer(*node, address),
-            }
+            self.part.set_peer(&self.tcp, *node, address);
         }
+    }
+
+    /// Returns the peers and this node, with their addresses.
+    pub(crate) fn addresses(&self) -> BTreeMap<NodeId, String> {
+        let mut addresses = self.part.dialed_addresses();
+        addresses.insert(self.node, self.part.address_of(self.node).unwrap_or_default());
+        addresses
     }
 
     /// Sets the removed peers. If one of them connects, it is told that it is rejected.
@@ -228,10 +240,65 @@ impl Environment {
     /// requests.
     #[must_use]
     pub fn rejected_by(&self) -> Option<NodeId> {
-        let Peers { rejecting, reasons, .. } = &mut *self.gate.peers.lock();
+        let received_messages = self.tcp.stats().received;
+        let mut peers = self.gate.peers.lock();
+        let Peers { rejecting, reasons, .. } = &mut *peers;
         // A rejection from a connected peer is stale: it came from a slow, earlier attempt.
         rejecting.retain(|peer| reasons.contains_key(peer) && !self.tcp.is_connected(*peer));
-        rejecting.first().copied()
+        let rejecting = rejecting.first().copied();
+        // Handshakes must not wait for the disk behind this lock.
+        drop(peers);
+
+        match &mut *self.rejection.lock() {
+            Some(rejection) => rejection.update(rejecting, received_messages),
+            None => rejecting,
+        }
+    }
+
+    /// Stores the last result of [`rejected_by`](Self::rejected_by), and blocks only if it has
+    /// changed. Call this before a refusal, so that no restart can contradict it.
+    pub(crate) fn save_rejection(&self) {
+        let error = self.rejection.lock().as_mut().and_then(|rejection| rejection.save().err());
+        let warning = error.map(|error| format!("the file REJECTED cannot be saved: {error}"));
+        self.set_warning("rejection", warning);
+    }
+
+    /// Returns whether any peer is connected.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_connected_peer(&self) -> bool {
+        self.gate.peers.lock().reasons.keys().any(|peer| self.tcp.is_connected(*peer))
+    }
+
+    /// Fails if the peers talk to another process with this directory, instead of this one.
+    pub(crate) fn check_original(&self) -> Result<(), RequestError> {
+        if self.tcp.may_be_clone() {
+            return Err(RequestError::not_ready(MAY_BE_CLONE));
+        }
+        Ok(())
+    }
+
+    /// Fails with the [`impairment`](Self::impairment), if there is one.
+    #[doc(hidden)]
+    pub fn check_log(&self) -> Result<(), RequestError> {
+        let Some(impairment) = self.impairment() else { return Ok(()) };
+        if self.missing_resource().as_ref() == Some(&impairment) {
+            // The log continues by itself once it gets a file.
+            return Err(RequestError::not_ready(impairment));
+        }
+        Err(RequestError::refused(impairment))
+    }
+
+    /// Returns why the log cannot create its next file. The core takes that for a full disk.
+    pub(crate) fn missing_resource(&self) -> Option<String> {
+        self.run()?.missing_resource()
+    }
+
+    /// Returns whether the directory is new, or another node has compared it with its memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_directory_checked(&self) -> bool {
+        self.run().is_some_and(|run| run.is_new() || run.is_checked_by_peer_of(self.node))
     }
 
     /// Returns a warning if a peer has detected that the directory was rolled back.
@@ -277,7 +344,7 @@ impl Environment {
         foreign.retain(|peer| reasons.contains_key(peer) && !self.tcp.is_connected(*peer));
 
         let members = reasons.len() + 1;
-        (2 * foreign.len() > members).then(|| FOREIGN_DIRECTORY.to_owned())
+        (2 * foreign.len() > members).then(|| REFUSED.to_owned())
     }
 
     #[doc(hidden)]
@@ -306,7 +373,8 @@ impl Environment {
         let connected: BTreeSet<_> = unreachable.keys().copied().filter(is_connected).collect();
         unreachable.retain(|node, _| !connected.contains(node));
 
-        self.set_warning("certificates", self.security.warning());
+        self.set_warning("certificates", self.part.security().warning());
+        self.set_warning("clone", self.tcp.may_be_clone().then(|| MAY_BE_CLONE.to_owned()));
         let mut warnings = self.directory.health.warnings(self.run().as_deref());
         if let Some(reason) = self.hold_reason() {
             warnings.insert("hold", format!("the part is held: {reason}"));
@@ -318,7 +386,7 @@ impl Environment {
             address: self.tcp.local_address(),
             connected,
             unreachable,
-            warnings: warnings.into_values().collect(),
+            warnings: warnings.into_values().chain(self.part.host_warnings()).collect(),
             created_at: self.run().and_then(|run| run.created_at()),
             refused_connections: stats.refused,
             bad_frames: stats.bad_frames + self.directory.health.undecodable_frames(),
@@ -326,13 +394,11 @@ impl Environment {
     }
 
     /// Registers the opened directory, and lets the peers check it for a rollback.
-    pub(crate) fn set_run(&self, config: &Config, run: &Arc<Run>) {
+    pub(crate) fn set_run(&self, config: &CoreConfig, run: &Arc<Run>) {
         self.gate.peers.lock().run = Some(Arc::clone(run));
         if config.on_rollback != OnRollback::Ignore {
             self.tcp.set_witness(run.clone());
-            if let Some(part) = &self.part {
-                part.check_and_set_directory(run.clone());
-            }
+            self.part.check_and_set_directory(run.clone());
         }
         if let Some(remedy) = config.fork_remedy {
             run.stand_back_after_forks(remedy);
@@ -341,13 +407,18 @@ impl Environment {
 
     /// Refreshes the warnings about the certificates and the directory.
     pub(crate) fn update_warnings(&self) {
-        self.set_warning("certificates", self.security.warning());
+        self.set_warning("certificates", self.part.security().warning());
         if let Some(run) = self.run() {
             self.directory.health.inspect(&run);
         }
     }
 
+    /// Saves what the gate has learned about directories: the pins, and a rejection of this one.
     pub(crate) fn save_pins(&self, directory: &Place) {
+        // A rejection may have begun or ended without any request.
+        _ = self.rejected_by();
+        self.save_rejection();
+
         // Save a clone, so that handshakes do not wait for the disk behind this lock.
         let Some(pins) = self.gate.peers.lock().pins.clone() else { return };
         let error = pins.save(directory).err();
@@ -357,26 +428,23 @@ impl Environment {
         );
     }
 
-    /// Returns why the host does not let this part serve yet, if the node is a part.
+    /// Returns why the host does not let this part serve yet.
     pub(crate) fn hold_reason(&self) -> Option<String> {
-        self.part.as_ref()?.hold_reason()
+        self.part.hold_reason()
     }
 
-    /// Returns whether this start follows `HostBuilder::recover`. Lost records are then accepted
-    /// once, and the operator has no setting to turn off afterwards.
+    /// Returns whether this start follows `HostBuilder::recover`, so lost records are accepted.
     #[doc(hidden)]
     #[must_use]
     pub fn is_recovering(&self) -> bool {
-        self.directory.is_recovering
+        self.part.recovery().is_some()
     }
 
     /// See `Part::finish_recovery`.
     #[doc(hidden)]
     pub async fn finish_recovery(&self) {
-        if let Some(part) = &self.part {
-            // After a failure, the next start recovers again, which is the safe mistake.
-            _ = part.finish_recovery().await;
-        }
+        // After a failure, the next start recovers again, which is the safe mistake.
+        _ = self.part.finish_recovery().await;
     }
 
     fn run(&self) -> Option<Arc<Run>> {
@@ -384,6 +452,5 @@ impl Environment {
     }
 }
 
-const FOREIGN_DIRECTORY: &str = "most peers belong to another cluster than this data directory: \
-                                 correct the addresses, or start on the right directory or an \
-                                 empty one";
+const MAY_BE_CLONE: &str = "a peer is connected to another process with the id and the data of \
+                            this node: if that lasts, this one is a clone, so stop it";

@@ -249,7 +249,7 @@ pub(crate) const NOT_ANSWERED: &str = "it has not answered yet";
 const CLOSED: &str = "it has closed the connection: this node may not be among its peers";
 const REJECTS: &str = "it rejects this node, which was removed or has another directory";
 const OTHER_DIRECTORY: &str = "it has another directory than before: start it on the former one, \
-                               or once with `accept_lost_records`";
+                               or accept the loss there with `quorate recover --part`";
 
 const FORMER_DIRECTORY: &str = "it has a former directory, or one of the two is from another \
                                 cluster: start the node that most peers reject on an empty one";

@@ -27,13 +27,13 @@ use crate::running::directory::prepare_rebuild;
 use crate::running::listen::listen;
 use crate::running::storage::Borrowed;
 use crate::running::trials::CoreFrames;
-use crate::running::{Boot, Config, Environment};
+use crate::running::{Boot, CoreConfig, Environment};
 
 pub(crate) use self::thread::Owner;
 
 /// The arguments of a start.
 pub(crate) struct Launch<P: Protocol, A, S> {
-    pub(crate) config: Config,
+    pub(crate) config: CoreConfig,
     pub(crate) protocol: String,
     /// Opens the storage. Called again if the directory is rebuilt.
     pub(crate) open: Open<S>,
@@ -57,7 +57,7 @@ pub(crate) type Ending = Shared<BoxFuture<'static, Result<(), StopError>>>;
 
 /// Opens the storage `S` of a node.
 pub(crate) type Open<S> =
-    Box<dyn FnMut(&Config, &Environment) -> Result<Opened<S>, StartError> + Send>;
+    Box<dyn FnMut(&CoreConfig, &Environment) -> Result<Opened<S>, StartError> + Send>;
 
 /// Makes `T`, a core with its application, from records of the type `R`.
 pub(crate) enum Build<R, T> {
@@ -73,7 +73,7 @@ type StreamingBuild<R, T> =
 /// A node whose port and directory are open. Fields are dropped in declaration order, so
 /// `directory`, which holds the lock, must come last.
 struct OpenNode<S> {
-    config: Config,
+    config: CoreConfig,
     environment: Environment,
     barrier: Arc<Barrier>,
     upkeep: Upkeep,
@@ -90,7 +90,7 @@ type Built<P, A> = (Driver<P, Observed<A>>, Handle<P, Observed<A>>);
 impl<S> OpenNode<S> {
     /// Opens the port, the directory and the storage. Blocks on disk I/O.
     fn new(
-        config: Config,
+        config: CoreConfig,
         protocol: &str,
         runtime: AnyRuntime,
         open: &mut Open<S>,
@@ -227,7 +227,7 @@ impl<S> OpenNode<S> {
 /// Opens the storage, and lets the peers check the directory for a rollback.
 fn open_storage<S>(
     directory: &OwnDirectory,
-    config: &Config,
+    config: &CoreConfig,
     environment: &Environment,
     open: &mut Open<S>,
 ) -> Result<(Opened<S>, Upkeep), StartError> {
@@ -257,7 +257,7 @@ fn ending() -> (Ending, impl FnOnce(&Environment, Result<(), StopError>) + Send)
 /// ready to rebuild the node, which requires a restart.
 async fn run_until_rebuild(
     driver: impl Future<Output = Result<(), DriveError>>,
-    config: &Config,
+    config: &CoreConfig,
     environment: &Environment,
 ) -> Result<(), StopError> {
     let rebuild = async {

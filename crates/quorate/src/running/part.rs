@@ -1,23 +1,17 @@
 //! Runs a `Running` as a part of a host, by implementing the host's `Operations` for it.
 
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt as _, ready, select};
-use quorate_core::{NodeId, Protocol, RequestError, Wire};
+use quorate_core::{NodeId, RequestError};
+use quorate_transport::Tokio;
 use quorate_transport::any_runtime::AnyRuntime;
-use quorate_transport::directory::{BoxError, StartError};
-use quorate_transport::{Application, Tokio};
-use quorate_wal::data_dir::OnRollback;
+use quorate_transport::directory::StartError;
 
-use super::SendProtocol;
-use crate::running::{Boot, Config, Running};
-use crate::server::settings::{Reader, Value};
-use crate::server::{
-    Capture, Host, Kind, MemberChange, Members, Opening, Operations, Part, PartStatus,
-};
+use crate::running::Running;
+use crate::server::{Capture, MemberChange, Opening, Operations, PartStatus, Roster};
 
 /// The hooks through which a typed handle extends the [`Operations`] that all cores share.
 #[doc(hidden)]
@@ -78,36 +72,7 @@ struct CoreOperations<R, F> {
     was_removed: AtomicBool,
 }
 
-impl<P: SendProtocol, A: Application<P> + 'static> Running<P, A> {
-    /// Like [`start`](Self::start), as the part `name` of `host`. The core and its messages must be
-    /// `Send`.
-    ///
-    /// The members are fixed at the bootstrap, and appear as the peers in [`Boot::config`]. They
-    /// reject a node whose directory was rolled back to an old copy, until it is started with
-    /// [`accept_lost_records`](crate::host::PartConfig::accept_lost_records).
-    ///
-    /// # Errors
-    ///
-    /// See [`StartError`].
-    pub async fn on(
-        host: &Host,
-        name: &str,
-        protocol: &'static str,
-        build: impl FnOnce(Boot<P::Record>) -> Result<(P, A), BoxError> + Send + 'static,
-    ) -> Result<Self, StartError>
-    where
-        P: Protocol<Record: Wire, Query = Infallible, Answer = Infallible>,
-    {
-        let opening =
-            host.open_part(name, Kind { name: protocol, members: Members::Fixed }).await?;
-        let mut table = opening.part().settings();
-        let config = Config::of_part(opening.part(), &mut table)?;
-        table.check_rest()?;
-
-        let config = Config { on_rollback: OnRollback::Refuse, ..config };
-        Self::start_anywhere(config, protocol, build).await?.attach(opening, ()).await
-    }
-
+impl<P: 'static, A: 'static> Running<P, A> {
     /// Registers the core with its host, and returns the user's handle.
     ///
     /// A held part is released only after this call, so make no request before it. `family` must
@@ -130,8 +95,14 @@ impl<P, A> Running<P, A> {
     /// Waits up to 10 s for the host to release the part. Every read that bypasses `request` must
     /// call this, or it could return the empty state of a held part.
     pub async fn released(&self) -> Result<(), RequestError> {
-        let Some(part) = self.environment().part() else { return Ok(()) };
-        part.wait_for_release().await.map_err(|reason| RequestError::NotReady { reason })
+        let part = self.environment().part();
+        if !part.serves_while_held() {
+            part.wait_for_release().await.map_err(|reason| RequestError::NotReady { reason })?;
+        }
+        match self.environment().foreign_directory() {
+            Some(reason) => Err(RequestError::NotReady { reason }),
+            None => Ok(()),
+        }
     }
 
     #[must_use]
@@ -184,24 +155,6 @@ impl PartStatus {
     }
 }
 
-impl Config {
-    /// Returns the configuration of a core that runs as `part`. The caller then takes its own keys
-    /// from `settings`, and calls `check_rest`.
-    #[doc(hidden)]
-    pub fn of_part(part: &Part, settings: &mut Reader) -> Result<Self, StartError> {
-        let mut config = Self::new(part.node(), part.place().path(), part.peers().clone());
-        config.cluster = part.cluster().to_owned();
-        config.accept_lost_records = part.config().accept_lost_records || part.recovery().is_some();
-        config.part = Some(part.clone());
-
-        // A directory that was migrated from a standalone handle may have another cluster name.
-        settings.set("cluster", &mut config.cluster, Value::text)?;
-        settings.set("max_requests", &mut config.max_requests, Value::count)?;
-        config.program = settings.take("program", Value::number)?;
-        Ok(config)
-    }
-}
-
 impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Running<P, A>, F> {
     fn ping(&self) -> BoxFuture<'_, ()> {
         self.running.at_once(|_, _| ()).then(|_| self.family.ping()).boxed()
@@ -216,6 +169,10 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
 
         if let Some(impairment) = self.running.impairment() {
             status.set_unready(impairment);
+        }
+        if let Err(RequestError::NotReady { reason }) = self.running.environment().check_original()
+        {
+            status.set_unready(reason);
         }
         if self.running.environment().is_disk_full() {
             status.set_unready("its disk is full");
@@ -251,6 +208,11 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
         self.family.learn_member(node, address)
     }
 
+    fn roster(&self) -> BoxFuture<'_, Option<Roster>> {
+        let members = self.running.environment().addresses();
+        ready(Some(Roster { identity: None, members })).boxed()
+    }
+
     fn acknowledges_alone(&self) -> bool {
         F::ACKNOWLEDGES_ALONE
     }
@@ -270,7 +232,7 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
         self.family.handle_new_hosts();
 
         // `Leave` is not stored, and a host that was down never received it. So ask the catalog.
-        let is_removed = self.running.environment().part().is_some_and(Part::is_host_removed);
+        let is_removed = self.running.environment().part().is_host_removed();
         let was_removed = self.was_removed.swap(is_removed, Ordering::Relaxed);
 
         // A command runs even if its receiver is dropped.

@@ -113,7 +113,7 @@ fn parse_line(line: &str) -> Option<(NodeId, Pin)> {
 pub(crate) const FILE: &str = quorate_transport::directory::PEERS_FILE;
 
 const CORRUPT: &str = "the file PEERS is corrupt, or from a newer version: run that version, or \
-                       delete the file, and start once with `accept_lost_records`";
+                       delete the file, and run `quorate recover --part`";
 
 #[cfg(test)]
 mod tests {

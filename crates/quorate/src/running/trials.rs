@@ -34,7 +34,7 @@ use tokio::sync::Semaphore;
 
 use self::frame::{Body, MARK};
 use crate::running::gate::{NOT_ANSWERED, PeerGate};
-use crate::running::{Config, Environment, Running};
+use crate::running::{CoreConfig, Environment, Running};
 
 pub use self::frame::{TrialFrame, Verdict};
 pub use self::program::own_program;
@@ -240,7 +240,7 @@ impl<P: 'static, A: 'static> Running<P, A> {
 }
 
 impl<'a> CoreFrames<'a> {
-    pub(crate) const fn new(config: &Config, environment: &'a Environment) -> Self {
+    pub(crate) const fn new(config: &CoreConfig, environment: &'a Environment) -> Self {
         Self { environment, has_trials: config.has_trials }
     }
 }

@@ -20,21 +20,21 @@ use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::rpc;
 
 use super::dial::ChannelNetwork;
-use super::preamble::Preamble;
+use super::preamble::Route;
 use super::router::NO_ADDRESS;
 use super::{Capture, Shared};
 use crate::server::security::Right;
 
 pub use self::client::AdminClient;
 pub use self::error::AdminError;
-pub(super) use self::request::Request;
+pub(super) use self::request::{Invitation, Request};
 pub use self::selection::Selection;
 pub(super) use self::statuses::Statuses;
 
 /// Starts the admin server. It runs until the returned future is dropped.
 pub(super) fn serve(shared: &Arc<Shared>) -> impl Future<Output = ()> + use<> {
     let context = &shared.context;
-    let runtime = context.runtime.with_network(ChannelNetwork::of_host(context, Preamble::ADMIN));
+    let runtime = context.runtime.with_network(ChannelNetwork::of_host(context, Route::ADMIN));
     let config = with_limits(context.security.rpc_config());
 
     let host = Arc::clone(shared);
@@ -60,7 +60,7 @@ pub(super) fn serve(shared: &Arc<Shared>) -> impl Future<Output = ()> + use<> {
 
 /// Returns a client for the admin service at `address`. It connects on the first call.
 pub(super) fn connect(runtime: &AnyRuntime, address: &str, config: rpc::Config) -> rpc::Client {
-    let runtime = runtime.with_network(ChannelNetwork::of_client(runtime, Preamble::ADMIN));
+    let runtime = runtime.with_network(ChannelNetwork::of_client(runtime, Route::ADMIN));
     rpc::Client::with_config(runtime, address, with_limits(config))
 }
 
@@ -116,7 +116,11 @@ impl Shared {
         let runtime = &self.context.runtime;
         Box::pin(async move {
             Ok(match request {
-                Request::Survey { has_news } => {
+                Request::Survey { has_news, invitation } => {
+                    let is_for_this_host = |it: &Invitation| it.to == self.context.config.node;
+                    if let Some(invitation) = invitation.filter(is_for_this_host) {
+                        self.note_invitation(invitation);
+                    }
                     if has_news {
                         self.surveyor.ask_soon();
                     }
@@ -128,6 +132,9 @@ impl Shared {
                 Request::Claim { part, witness, recalled } => {
                     encode(&self.renew_claim(&part, witness, recalled)?)
                 }
+
+                Request::Init => encode(&self.init().await?),
+                Request::Found => encode(&self.found().await?),
 
                 Request::Status => encode(&self.status().await),
                 Request::Statuses => encode(&self.statuses().await),
@@ -170,7 +177,8 @@ impl Shared {
 
         let access = self.context.security.access();
         // Other hosts carry out the steps of an operator's request, but never begin one.
-        let is_step = !matches!(request, Request::Change { .. } | Request::Backup { .. });
+        let is_step =
+            !matches!(request, Request::Init | Request::Change { .. } | Request::Backup { .. });
         let node_right = (is_step && access.is_node(call)).then_some(Right::Admin);
         let needed = request.needed_right();
         // `None` compares below every right, so a caller without any right is refused.
@@ -201,7 +209,7 @@ const ANSWERED: u16 = 0;
 const REFUSED: u16 = 1;
 
 /// Identifies the admin service in the handshake. The final digit is the version of its messages.
-const HELLO_NUMBER: u64 = u64::from_le_bytes(*b"quoradm1");
+const HELLO_NUMBER: u64 = u64::from_le_bytes(*b"quoradm2");
 
 /// Large enough for a survey answer: the largest catalog, and the `PART` line of every part.
 const BODY_BYTES_MAX: usize = 4 << 20;

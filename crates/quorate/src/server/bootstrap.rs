@@ -1,4 +1,4 @@
-//! Decides when a host or a part with an empty directory may start. This module performs no I/O.
+//! Decides when a part with an empty directory may start. This module performs no I/O.
 //!
 //! The danger is a second bootstrap: a part that has lost its directory starts again as a new,
 //! empty cluster. Such a part is therefore *held*, without connections, until `View::decide`
@@ -16,19 +16,24 @@ use quorate_core::NodeId;
 use quorate_core::witness::Claim;
 
 use super::catalog::{Catalog, key_of};
+use super::founding::OldData;
 use super::part_file::PartFile;
 use super::restore::ALL_PARTS;
-use super::{Kind, Members};
+use super::{Founding, Kind, Members};
 
-pub(super) use self::hold::Hold;
+pub(super) use self::hold::{Cause, Hold};
 
 /// The answer of a host to a survey.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Survey {
     pub(super) node: NodeId,
     pub(super) cluster: String,
-    /// The host's `bootstrap` setting.
-    pub(super) may_bootstrap: bool,
+    /// The `peers` in the host's settings.
+    pub(super) peers: BTreeSet<NodeId>,
+    /// `OnLoopback` only if the host is one of a cluster on one machine, which needs no `init`.
+    pub(super) founding: Founding,
+    /// Set while the host has data, but is not established.
+    pub(super) old_data: Option<OldData>,
     pub(super) catalog: Catalog,
     /// The host's open parts, except for held and stateless ones.
     pub(super) active: Vec<PartFile>,
@@ -43,83 +48,49 @@ pub(super) struct View {
     /// The answer that this host would give to a survey.
     pub(super) own: Survey,
     pub(super) hosts: BTreeSet<NodeId>,
-    /// Whether the identity comes from a main part, and not from the hosts.
-    pub(super) has_main_part: bool,
+    /// For each host that has called this one as a member, the identity of its cluster.
+    pub(super) invitations: BTreeMap<NodeId, u64>,
     /// The latest answers of the peers that are reachable, and belong to this cluster.
     pub(super) answers: BTreeMap<NodeId, Survey>,
     /// The kinds of the parts that have data here, and that the program has not opened.
     pub(super) unused: BTreeMap<String, String>,
 }
 
-/// A held part, which has started on an empty directory or from a backup.
+/// A held part.
 pub(super) struct Candidate<'a> {
     pub(super) name: &'a str,
-    pub(super) kind: Kind,
+    pub(super) kind: &'a Kind,
     pub(super) members: &'a BTreeSet<NodeId>,
     /// The nodes that its protocol asks before it bootstraps.
     pub(super) peers: BTreeSet<NodeId>,
     /// Whether the part was restored from a backup as a single-node cluster.
     pub(super) is_restored: bool,
+    /// Whether the part has its data, and is held only until the host is established.
+    pub(super) has_data: bool,
+    /// Whether the operator has accepted that the part may begin again without its data.
+    pub(super) may_begin_anew: bool,
 }
 
 #[derive(Debug, Eq, PartialEq)]
 pub(super) enum Decision {
     /// The part may connect to its peers and serve requests.
     Release,
-    /// The part stays held. The text has the cause and the remedy.
-    Wait(String),
-    /// This host is not among the part's fixed members, so the part stays held. This is not a
-    /// fault.
-    Outsider(String),
+    /// The part stays held. The text has the reason and the remedy.
+    Hold(Cause, String),
 }
 
 impl View {
-    /// Returns this host's catalog merged with those of its peers. If this host is the one that
-    /// bootstraps the cluster, the catalog gets `new_identity`.
-    pub(super) fn merged_catalog(&self, new_identity: u64) -> Catalog {
-        let mut catalog = self.own.catalog.clone();
-        for answer in self.answers.values() {
-            if catalog.is_foreign_to(&answer.catalog) {
-                continue;
-            }
-            catalog.merge(&answer.catalog);
-        }
-
-        if self.has_main_part {
-            catalog.identity = self.own.catalog.identity;
-        } else if catalog.identity.is_none() && self.bootstraps_cluster() {
-            catalog.identity = Some(new_identity);
-        }
-        catalog
-    }
-
-    /// Returns why this host is not established yet, or `None` if it is.
-    pub(super) fn why_not_established(&self) -> Option<String> {
-        if self.own.catalog.identity.is_some() {
-            return None;
-        }
-
-        if self.has_main_part {
-            return Some("the main part has not bootstrapped or joined a cluster yet".to_owned());
-        }
-
-        let silent = self.silent_hosts();
-        let may_bootstrap = self.surveys().any(|survey| survey.may_bootstrap);
-        Some(match (may_bootstrap, silent.is_empty()) {
-            (true, true) => "the hosts are bootstrapping the cluster".to_owned(),
-            (true, false) => format!("the bootstrap needs all hosts: start {}", list(&silent)),
-            (false, _) => "the host directory is new, and no reachable peer has an older one: \
-                           correct `data`, start the peers, or set `bootstrap = true` for the \
-                           first start of a cluster"
-                .to_owned(),
-        })
-    }
-
     /// Returns the members of a part that has run before.
     pub(super) fn known_members(&self, name: &str) -> Option<BTreeSet<NodeId>> {
         let running = self.running(name).map(|(_, part)| &part.members);
         let listed = self.surveys().filter_map(|survey| survey.catalog.parts.get(name));
         running.chain(listed).next().cloned()
+    }
+
+    /// Returns whether any reachable host lists the part.
+    pub(super) fn has_existed(&self, name: &str, kind: &Kind) -> bool {
+        let key = key_of(name, kind, self.own.node);
+        self.surveys().any(|survey| survey.catalog.parts.contains_key(&key))
     }
 
     /// Returns what each host remembers of a local part's progress. See `claims.rs`.
@@ -138,8 +109,17 @@ impl View {
 
     /// Decides whether a held part may start.
     pub(super) fn decide(&self, part: &Candidate<'_>) -> Decision {
+        // A host without an identity may have been wiped, so its catalog proves nothing.
+        if let Some(reason) = self.why_not_established() {
+            let cause = if self.own.old_data.is_some() { Cause::Data } else { Cause::New };
+            return Decision::Hold(cause, reason);
+        }
         if part.is_restored {
             return self.decide_restore(part);
+        }
+
+        if part.has_data {
+            return Decision::Release;
         }
 
         // If a peer runs the part, this host can get the data from there.
@@ -154,31 +134,39 @@ impl View {
         }
 
         // The part has existed before, so a bootstrap would silently replace its data with nothing.
-        let key = key_of(part.name, part.kind, self.own.node);
-        if self.surveys().any(|survey| survey.catalog.parts.contains_key(&key)) {
+        if self.has_existed(part.name, part.kind) && !part.may_begin_anew {
             if !is_shared {
-                return Decision::Wait(format!(
-                    "its directory is empty, and had the only copy of its data: mount the disk, \
-                     restore it with `--part {0} --force`, or accept the loss with \
-                     `quorate recover --part {0}`",
-                    part.name
-                ));
+                return Decision::Hold(
+                    Cause::Data,
+                    format!(
+                        "its directory is empty, and had the only copy of its data: mount the \
+                         disk, restore it with `--part {0} --force`, or accept the loss with \
+                         `quorate recover --part {0}`",
+                        part.name
+                    ),
+                );
             }
-            return Decision::Wait(format!(
-                "its directory is empty, and no reachable host has its data: start such a host, \
-                 mount the disk, or restore a backup at all hosts; only if all its data is lost \
-                 for good, set `bootstrap = true` under [parts.{}] for one start",
-                part.name
-            ));
+            return Decision::Hold(
+                Cause::Data,
+                format!(
+                    "its directory is empty, and no reachable host has its data: start such a \
+                     host, mount the disk, or restore a backup at all hosts; only if all its data \
+                     is lost for good, run `quorate recover --part {}` at all hosts",
+                    part.name
+                ),
+            );
         }
 
         // A renamed or mistyped part would start empty, beside its own data.
-        if let Some((former, _)) = self.unused.iter().find(|(_, kind)| *kind == part.kind.name) {
-            return Decision::Wait(format!(
-                "it is new, and the program has not opened `{former}`, which has data of the same \
-                 kind: open that part first, or instead, because parts cannot be renamed; if it is \
-                 retired, move its directory away"
-            ));
+        if let Some((former, _)) = self.unused.iter().find(|(_, kind)| **kind == part.kind.name) {
+            return Decision::Hold(
+                Cause::Data,
+                format!(
+                    "it is new, and the program has not opened `{former}`, which has data of the \
+                     same kind: open that part first, or instead, because parts cannot be renamed; \
+                     if it is retired, move its directory away"
+                ),
+            );
         }
 
         self.decide_bootstrap(part)
@@ -199,32 +187,6 @@ impl View {
         })
     }
 
-    /// Returns why the empty main part `name` finds no cluster, if a restore is the cause.
-    pub(super) fn why_restore_stalls(&self, name: &str) -> Option<String> {
-        if self.surveys().any(|survey| survey.catalog.identity.is_some()) {
-            return None;
-        }
-        let is_restored = |survey: &&Survey| survey.catalog.restored.contains_key(name);
-        let restored: BTreeSet<NodeId> =
-            self.surveys().filter(is_restored).map(|it| it.node).collect();
-        if restored.is_empty() {
-            return None;
-        }
-
-        if !restored.contains(&self.own.node) {
-            return Some(format!(
-                "a backup was restored at {}, but not here: empty the directory of this host, and \
-                 restore the same backup",
-                list(&restored)
-            ));
-        }
-        let first = self.hosts.first()?;
-        Some(format!(
-            "it waits for the restored data from {first}: start that host, and a majority of all, \
-             with the same backup"
-        ))
-    }
-
     /// Returns a peer that was started as the survivor of the part `name`.
     pub(super) fn other_survivor(&self, name: &str) -> Option<NodeId> {
         let survives = |survey: &&Survey| {
@@ -241,7 +203,10 @@ impl View {
         let running: BTreeSet<NodeId> = self.running(part.name).map(|(node, _)| node).collect();
         if !running.is_empty() {
             let running = list(&running);
-            return Decision::Wait(format!("its former cluster runs at {running}: {remedy}"));
+            return Decision::Hold(
+                Cause::Data,
+                format!("its former cluster runs at {running}: {remedy}"),
+            );
         }
 
         let members = part.members & &self.hosts;
@@ -251,29 +216,26 @@ impl View {
         if agreeing.count() * 2 > members.len() {
             return Decision::Release;
         }
-        Decision::Wait(format!("its restore waits for a majority of the hosts: {remedy}"))
+        Decision::Hold(
+            Cause::Data,
+            format!("its restore waits for a majority of the hosts: {remedy}"),
+        )
     }
 
     /// Decides for a part that no reachable host has heard of.
     fn decide_bootstrap(&self, part: &Candidate<'_>) -> Decision {
-        // A host without an identity may have been wiped, so its catalog proves nothing.
-        if let Some(reason) = self.why_not_established() {
-            return Decision::Wait(reason);
-        }
-
         let established = self.surveys().filter(|survey| survey.catalog.identity.is_some());
         let established: BTreeSet<NodeId> = established.map(|survey| survey.node).collect();
         let missing: BTreeSet<NodeId> = part.members.difference(&established).copied().collect();
         if !missing.is_empty() {
-            return Decision::Wait(format!(
-                "a new part needs all members: start {}",
-                list(&missing)
-            ));
+            return Decision::Hold(
+                Cause::New,
+                format!("a new part needs all members: start {}", list(&missing)),
+            );
         }
 
-        // A local part exists separately at each host, so the other hosts need not agree. But an
-        // identity from a main part does not prove that this host has their catalogs.
-        if part.kind.members == Members::Local && !self.has_main_part {
+        // A local part exists separately at each host, so the other hosts need not agree.
+        if part.kind.members == Members::Local {
             return Decision::Release;
         }
 
@@ -282,18 +244,24 @@ impl View {
             if let Some(theirs) = answer.planned.get(part.name)
                 && theirs != part.members
             {
-                return Decision::Wait(format!(
-                    "the settings of {} name {} as its `members`: name the same at all hosts",
-                    answer.node,
-                    list(theirs)
-                ));
+                return Decision::Hold(
+                    Cause::Data,
+                    format!(
+                        "the settings of {} name {} as its `members`: name the same at all hosts",
+                        answer.node,
+                        list(theirs)
+                    ),
+                );
             }
         }
 
         // Any two majorities overlap, so the check above sees a conflicting bootstrap.
         if established.len() * 2 <= self.hosts.len() {
             let missing = list(&(&self.hosts - &established));
-            return Decision::Wait(format!("a new part needs a majority: start {missing}"));
+            return Decision::Hold(
+                Cause::New,
+                format!("a new part needs a majority: start {missing}"),
+            );
         }
         Decision::Release
     }
@@ -302,7 +270,10 @@ impl View {
     fn decide_join(&self, part: &Candidate<'_>, peer: NodeId, theirs: &PartFile) -> Decision {
         if theirs.kind != part.kind.name {
             let kind = &theirs.kind;
-            return Decision::Wait(format!("{peer} runs a `{kind}` under this name: rename one"));
+            return Decision::Hold(
+                Cause::Data,
+                format!("{peer} runs a `{kind}` under this name: rename one"),
+            );
         }
 
         // The handle got its members when it was opened. If no peer had answered by then, they were
@@ -311,18 +282,19 @@ impl View {
             Members::Fixed if !theirs.members.contains(&self.own.node) => {
                 return self.decide_for_outsider(part, &theirs.members);
             }
-            Members::Fixed => *part.members == theirs.members,
+            _ if part.kind.names_founders && *part.members != theirs.members => false,
             // Initial members that ask only empty peers could bootstrap a second cluster.
             Members::Managed if part.members.contains(&self.own.node) => {
                 self.running(part.name).any(|(peer, _)| part.peers.contains(&peer))
             }
             // These cannot bootstrap a second cluster, whichever peers they have.
-            Members::Managed | Members::AllHosts | Members::Local | Members::Stateless => true,
+            Members::Fixed | Members::Managed | Members::AllHosts => true,
+            Members::Local | Members::Stateless => true,
         };
         if !has_right_peers {
             let reason =
                 format!("it was opened before {peer} named its members: restart this host");
-            return Decision::Wait(reason);
+            return Decision::Hold(Cause::Data, reason);
         }
         Decision::Release
     }
@@ -331,25 +303,19 @@ impl View {
     fn decide_for_outsider(&self, part: &Candidate<'_>, members: &BTreeSet<NodeId>) -> Decision {
         let members = list(members);
         if part.kind.members != Members::Fixed {
-            return Decision::Wait(format!("no reachable host runs it: start one of {members}"));
+            return Decision::Hold(
+                Cause::Data,
+                format!("no reachable host runs it: start one of {members}"),
+            );
         }
-        Decision::Outsider(format!(
-            "its members are fixed as {members}, without {}: use one of these hosts, and give a \
-             new machine the id of the one that it replaces",
-            self.own.node
-        ))
-    }
-
-    /// Returns whether this host is the one that creates the identity of a new cluster.
-    fn bootstraps_cluster(&self) -> bool {
-        // An unreachable host may have the data of an existing cluster.
-        if !self.silent_hosts().is_empty() {
-            return false;
-        }
-
-        // The lowest host with `bootstrap` set creates the identity, and the others copy it.
-        let willing = self.surveys().filter(|survey| survey.may_bootstrap);
-        willing.map(|survey| survey.node).min() == Some(self.own.node)
+        Decision::Hold(
+            Cause::Outsider,
+            format!(
+                "its members are fixed as {members}, without {}: use one of these hosts, and give \
+                 a new machine the id of the one that it replaces",
+                self.own.node
+            ),
+        )
     }
 
     pub(super) fn silent_hosts(&self) -> BTreeSet<NodeId> {
@@ -357,7 +323,7 @@ impl View {
         self.hosts.difference(&answered).copied().collect()
     }
 
-    fn surveys(&self) -> impl Iterator<Item = &Survey> {
+    pub(super) fn surveys(&self) -> impl Iterator<Item = &Survey> {
         [&self.own].into_iter().chain(self.answers.values())
     }
 }

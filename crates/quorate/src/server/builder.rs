@@ -14,7 +14,7 @@ use quorate_wal::data_dir::Place;
 
 use super::context::Context;
 use super::storages::Storages;
-use super::{Host, HostConfig, start};
+use super::{Config, Host, start};
 
 /// Builds a [`Host`] with a custom runtime, transport or storage. The options are independent, and
 /// change neither the types nor the guarantees of the parts.
@@ -24,22 +24,22 @@ use super::{Host, HostConfig, start};
 /// With the runtime and the disks of `quorate-sim`, a whole service runs from a seed:
 ///
 /// ```
-/// use quorate::{Host, HostConfig, NodeId};
+/// use quorate::{Host, Config, NodeId};
 /// use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 ///
 /// let time = VirtualTime::new();
 /// let network = Network::new(&time, 1, 42, &Knobs::calm());
-/// let mut config = HostConfig::new(NodeId(1), "data", [(NodeId(1), "10.0.0.1:7100")]);
-/// config.bootstrap = true;
+/// let config = Config::new(NodeId(1), "data", [(NodeId(1), "10.0.0.1:7100")]);
 ///
 /// let builder = Host::builder(config).runtime(network.runtime(NodeId(1)));
 /// let host = time.run(builder.disks(|_part| Ok(Disk::new())).start())?;
+/// time.run(host.init())?;
 /// assert!(time.run(host.status()).warnings.is_empty());
-/// # Ok::<(), quorate::host::StartError>(())
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[must_use = "call `start`"]
 pub struct HostBuilder {
-    pub(super) config: HostConfig,
+    pub(super) config: Config,
     pub(super) runtime: Option<AnyRuntime>,
     pub(super) transport: Option<AddTransport>,
     pub(super) open_disk: Option<OpenDisk>,
@@ -47,7 +47,8 @@ pub struct HostBuilder {
 }
 
 /// Returns a runtime whose connections use the transport, and the future that serves them.
-type AddTransport = Box<dyn FnOnce(&AnyRuntime) -> (AnyRuntime, BoxFuture<'static, ()>) + Send>;
+pub(super) type AddTransport =
+    Box<dyn FnOnce(&AnyRuntime) -> (AnyRuntime, BoxFuture<'static, ()>) + Send>;
 
 /// Opens the disk with the given name. The path is used only in error messages.
 pub(super) type OpenDisk = Box<dyn FnMut(&str, PathBuf, &AnyRuntime) -> io::Result<Place> + Send>;
@@ -56,7 +57,7 @@ pub(super) type OpenDisk = Box<dyn FnMut(&str, PathBuf, &AnyRuntime) -> io::Resu
 type DiskUpkeep = Box<dyn FnOnce(Arc<Context>) -> BoxFuture<'static, ()> + Send>;
 
 impl HostBuilder {
-    pub(super) const fn new(config: HostConfig) -> Self {
+    pub(super) const fn new(config: Config) -> Self {
         Self { config, runtime: None, transport: None, open_disk: None, disk_upkeep: None }
     }
 
@@ -73,10 +74,10 @@ impl HostBuilder {
     /// Sends everything through `transport`, in frames of at most 32 KiB, and opens no port.
     /// `quorate_sim::kit::transport::check_up_to` checks a transport.
     ///
-    /// The transport must reach each host by its id, so the addresses in [`HostConfig::peers`] are
+    /// The transport must reach each host by its id, so the addresses in [`Config::peers`] are
     /// ignored. The host retransmits lost frames to give each part reliable streams, and can run
     /// TLS inside them. Without TLS, the transport must authenticate the peers. Remote clients and
-    /// the `quorate` tool still need a port, which [`HostConfig::listen`] opens.
+    /// the `quorate` tool still need a port, which [`Config::listen`] opens.
     pub fn transport(self, transport: impl Transport + 'static) -> Self {
         let add: AddTransport = Box::new(|runtime| {
             let (streams, pump) = Streams::over(runtime.clone(), transport, runtime.random());
@@ -105,7 +106,7 @@ impl HostBuilder {
         Self { open_disk: Some(open), disk_upkeep: Some(upkeep), ..self }
     }
 
-    /// Keeps all files on the disks that `open` returns, and not in [`HostConfig::data`].
+    /// Keeps all files on the disks that `open` returns, and not in [`Config::data`].
     /// `quorate_sim::kit::disk` checks a disk.
     ///
     /// `open` may block. It is called once for the name of each part, and for `_host`. Each name

@@ -1,12 +1,11 @@
-//! The catalog: the parts that have ever run in a cluster, and the hosts that were added or
-//! removed.
+//! The catalog: the identity of a cluster, its hosts, and the parts that have ever run in it.
 //!
 //! The catalog lets a host tell a new part from one that has lost its data. Each host keeps a copy
 //! in the file `host.catalog`, and merges the copies of its peers into it. A *local* part runs
 //! separately at each host, without peers, and is listed once for each host.
 //!
 //! ```text
-//! quorate-catalog 1
+//! quorate-catalog 2
 //! identity 6f3a1c9be2d04471       the random id of the cluster, once this host has joined it
 //! part poll 1,2,3                 a part and its initial members
 //! part sagas@2 2                  a local part at host 2
@@ -16,6 +15,8 @@
 //! optional ..                     a line of a later version, which this one may drop
 //! end
 //! ```
+//!
+//! Version 1 has the same lines, but lacks the first hosts. See `founding.rs` for its migration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, io};
@@ -29,7 +30,7 @@ use super::{Kind, Members};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Catalog {
-    /// `None` until this host has bootstrapped or joined a cluster. Until then, `parts` may be
+    /// `None` until this host has founded or joined a cluster. Until then, `parts` may be
     /// incomplete.
     pub(super) identity: Option<u64>,
     /// The initial members of each part, by the key from `key_of`.
@@ -41,6 +42,8 @@ pub(super) struct Catalog {
     /// The last claim of each local part, by its key. Not merged: only the part can tell which of
     /// two claims is the later one.
     pub(super) claims: BTreeMap<String, Claim>,
+    /// Whether the text had version 1.
+    pub(super) is_version_1: bool,
 }
 
 /// A local part of the host `node`.
@@ -54,10 +57,10 @@ pub(super) struct LocalPart<'a> {
 /// fields matters: the higher version wins, and on a tie a removal does.
 #[derive(Clone, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) struct HostEntry {
-    /// Incremented by each change.
+    /// 0 for a first member, and incremented by each change.
     pub(super) version: u64,
     pub(super) is_removed: bool,
-    /// Empty if the address is known only from the settings.
+    /// Empty if the address is unknown.
     pub(super) address: String,
 }
 
@@ -69,9 +72,15 @@ impl Catalog {
 
     /// Returns `None` if the text is truncated, or has a line that this version does not know.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let lines = text.trim().strip_prefix(HEADER)?.strip_suffix("\nend")?;
-        let mut catalog = Self::default();
-        for line in lines.lines() {
+        let mut lines = text.trim().strip_suffix("\nend")?.lines();
+        let is_version_1 = match lines.next()?.trim_end() {
+            HEADER => false,
+            HEADER_1 => true,
+            _ => return None,
+        };
+
+        let mut catalog = Self { is_version_1, ..Self::default() };
+        for line in lines {
             // The longest valid line has eight words, so a ninth is enough to reject it.
             let words: Vec<&str> = line.split_whitespace().take(9).collect();
             match words[..] {
@@ -109,9 +118,21 @@ impl Catalog {
         Some(catalog)
     }
 
+    /// Makes this the catalog of the cluster `identity`, and lists the `hosts` that it lacks.
+    pub(super) fn found(&mut self, identity: u64, hosts: &BTreeMap<NodeId, String>) {
+        self.identity = Some(identity);
+        self.is_version_1 = false;
+        for (node, address) in hosts {
+            // Spaces separate the words of a line.
+            let address = address.split_whitespace().collect();
+            self.hosts.entry(*node).or_insert(HostEntry { version: 0, is_removed: false, address });
+        }
+    }
+
     /// Merges the catalog of another host of the same cluster into this one.
     pub(super) fn merge(&mut self, other: &Self) {
         self.identity = self.identity.or(other.identity);
+        self.is_version_1 = false;
         for (key, members) in &other.parts {
             self.parts.entry(key.clone()).or_insert_with(|| members.clone());
         }
@@ -134,6 +155,11 @@ impl Catalog {
             let (name, node) = key.split_once('@')?;
             Some(LocalPart { key, name, node: NodeId(node.parse().ok()?) })
         })
+    }
+
+    /// Returns whether `node` is a host, and has not been removed.
+    pub(super) fn lists(&self, node: NodeId) -> bool {
+        self.hosts.get(&node).is_some_and(|entry| !entry.is_removed)
     }
 
     /// Returns whether the two catalogs are known to belong to different clusters.
@@ -160,7 +186,7 @@ impl Catalog {
 
 impl fmt::Display for Catalog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{HEADER}")?;
+        writeln!(f, "{}", if self.is_version_1 { HEADER_1 } else { HEADER })?;
         if let Some(identity) = self.identity {
             writeln!(f, "identity {identity:016x}")?;
         }
@@ -184,7 +210,7 @@ impl fmt::Display for Catalog {
 }
 
 /// Returns the catalog key of a part: `name@node` for a local part, and `name` otherwise.
-pub(super) fn key_of(name: &str, kind: Kind, node: NodeId) -> String {
+pub(super) fn key_of(name: &str, kind: &Kind, node: NodeId) -> String {
     if kind.members == Members::Local { format!("{name}@{}", node.0) } else { name.to_owned() }
 }
 
@@ -206,7 +232,8 @@ pub(super) fn parse_members(text: &str) -> Option<BTreeSet<NodeId>> {
 }
 
 pub(super) const FILE: &str = "host.catalog";
-const HEADER: &str = "quorate-catalog 1";
+const HEADER: &str = "quorate-catalog 2";
+const HEADER_1: &str = "quorate-catalog 1";
 
 /// The most that `DataDir::read` returns.
 const FILE_BYTES_MAX: usize = 1 << 20;

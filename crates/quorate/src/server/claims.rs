@@ -40,7 +40,7 @@ impl Shared {
         let view = self.view();
         for part in self.active_parts() {
             let Some(directory) = part.0.directory.lock().clone() else { continue };
-            let key = key_of(part.name(), part.0.kind, part.node());
+            let key = key_of(part.name(), &part.0.kind, part.node());
             for (witness, claim) in view.recalled_claims(&key) {
                 directory.check(witness, claim);
             }

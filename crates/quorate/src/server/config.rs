@@ -2,27 +2,52 @@
 
 #[cfg(feature = "toml")]
 mod file;
+mod tuning;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 
-use quorate_core::NodeId;
+use quorate_core::{NodeId, SplitMix64};
 use quorate_transport::directory::StartError;
 use quorate_transport::tcp::AddressError;
 
 use super::preamble::check_part_name;
+use super::settings::Reader;
 use super::tunnel::{check_address, is_url};
-use crate::server::settings::Reader;
 
-/// The settings of a [`Host`](crate::Host). Read them with `HostConfig::from_file`, or create them
-/// with [`HostConfig::new`] and then set the fields that you need.
+pub use self::tuning::Tuning;
+
+/// The settings of a [`Host`](crate::Host), and of every handle that `start` runs on a host of its
+/// own. Read them with `Config::from_file`, or create them with [`Config::new`] and then set the
+/// fields that you need.
+///
+/// The fields of [`Tuning`] can be set on a `Config` too, and then apply to all its parts.
+///
+/// # Examples
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use quorate::{Config, NodeId};
+///
+/// let peers = [1, 2, 3].map(|n| (NodeId(n), format!("db-{n}.internal:7100")));
+/// let mut config = Config::new(NodeId(2), "data", peers);
+/// config.listen = Some("0.0.0.0:7100".to_owned());
+/// config.trusts_network = true;
+/// config.request_timeout = Duration::from_secs(3);
+///
+/// assert_eq!(config.peers[&NodeId(2)], "db-2.internal:7100");
+/// ```
 #[doc(alias = "Settings")]
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct HostConfig {
-    /// The id of this node.
+pub struct Config {
+    /// The id of this host. Two machines must never have the same id at the same time.
     pub node: NodeId,
-    /// The directory of the host. Each part gets a subdirectory named after it.
+    /// The directory of the host. Each part gets a subdirectory with its name, which is `main`
+    /// after a `start`. `docs/FORMAT.md` lists the files.
     pub data: PathBuf,
     /// The address of each host, including this one. Each must lead to a single host, never to a
     /// load balancer.
@@ -32,20 +57,23 @@ pub struct HostConfig {
     /// | `shop-2:7100` | the port of the host |
     /// | `http://shop-2:8080/quorate` | its `http_service`, with the feature `websocket` |
     /// | `grpc://shop-2:50051` | its `grpc_service`, with the feature `grpc` |
+    ///
+    /// [`init`](crate::Host::init) makes these hosts the first members. Later members are
+    /// [added](crate::Host::add), and need at least one running member among their peers.
     pub peers: BTreeMap<NodeId, String>,
     /// The address to listen on, such as `0.0.0.0:7100`. Default: this host's entry in `peers`. If
     /// that entry is a URL, the host opens no port.
     pub listen: Option<String>,
+    /// The address of a second port, which admits clients and the `quorate` tool, but no peers.
+    /// Default: none, so clients use the port for peers.
+    pub client_address: Option<String>,
     /// The name of the cluster: up to 64 letters, digits, `.`, `-` and `_`. Directories and peers
-    /// with another name are refused. Default: `default`.
+    /// with another name are refused. Clusters stay apart without names too, because each has a
+    /// random identity. Default: `default`.
     pub cluster: String,
-    /// Bootstraps a new cluster if all peers answer and have empty directories. Set it for the
-    /// first start only, or a wrong path at all hosts would bootstrap a second cluster. Default:
-    /// `false`.
-    pub bootstrap: bool,
     /// Accepts connections without TLS from other machines, and through the application's HTTP or
     /// gRPC port. Such callers have all rights, so set this only in a private network. Default:
-    /// `false`.
+    /// `false`, so a port beyond loopback needs TLS.
     pub trusts_network: bool,
     /// The address for `/metrics`, `/livez` and `/readyz`. It needs the feature `http`, and has no
     /// TLS. Default: none.
@@ -53,54 +81,47 @@ pub struct HostConfig {
     /// The files for mutual TLS, for all parts and their clients. Default: none.
     #[cfg(feature = "tls")]
     pub tls: Option<crate::TlsConfig>,
-    /// The part that decides which hosts the cluster has. It must be a `Node`, `Shards` or another
-    /// handle with Raft, and have this name at all hosts. Default: none.
-    ///
-    /// Set this if the application adds and removes members through that handle, or to move a
-    /// standalone handle onto a host without changing an address:
-    ///
-    /// - The part talks to its peers as a standalone handle does, on the port of the host. Its
-    ///   peers may therefore run with or without a host.
-    /// - Its metrics have no label `part`.
-    /// - The hosts are its members. `peers` applies until the part knows them, and adds addresses.
-    /// - With [`bootstrap`](Self::bootstrap), it bootstraps as a standalone handle does. Without
-    ///   that, and after a restore or a recovery, an empty part waits until it is added or rebuilt.
-    ///
-    /// To keep the directory of a standalone handle, name it as [`PartConfig::data`]. The `data` of
-    /// the host may be `_host` inside that directory.
-    pub main_part: Option<String>,
     /// The settings of individual parts, by name. Most parts need none.
     pub parts: BTreeMap<String, PartConfig>,
+    /// When this host may be a first member of a new cluster. A file has no such key, and always
+    /// means [`Founding::ByInit`]. Default: [`Founding::OnLoopback`].
+    pub founding: Founding,
+    pub(crate) tuning: Tuning,
+}
+
+/// When an empty host may be a first member of a new cluster.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum Founding {
+    /// Without [`init`](crate::Host::init) if all peers are on loopback, and otherwise by `init`.
+    OnLoopback,
+    /// Only by `init`.
+    ByInit,
+    /// Never: the host only joins a running cluster, and `init` fails while it is among the peers.
+    Never,
 }
 
 /// The settings of one part. Start with the default, and set the fields that you need.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct PartConfig {
-    /// The initial members of the part. This field is ignored after the bootstrap. Default: all
+    /// The initial members of the part. This field is ignored once the part exists. Default: all
     /// hosts.
     pub members: Option<BTreeSet<NodeId>>,
-    /// Starts the part on an empty directory without asking the other hosts. Set it for one start,
-    /// to start over after all the part's data is lost. Default: `false`.
-    pub bootstrap: bool,
-    /// See [`Config::accept_lost_records`](crate::host::Config::accept_lost_records). Default: `false`.
-    pub accept_lost_records: bool,
-    /// Overrides the directory of the part, for example with the one that the handle used when it
-    /// ran standalone. Default: none.
+    /// Overrides the directory of the part, for example with one on another disk. Default: none.
     pub data: Option<PathBuf>,
-    /// The addresses that the handle used when it ran standalone, including this node's. The part
-    /// keeps using them too, so that a cluster can migrate to hosts one node at a time. Default:
-    /// none.
-    pub former_peers: BTreeMap<NodeId, String>,
-    /// The address on which the standalone handle listened, if it differs from this node's entry in
-    /// `former_peers`. Default: none.
-    pub former_listen: Option<String>,
+    /// Only for a part with Raft: a number that tells its cluster from others with the same hosts.
+    /// A node with a number neither founds nor joins a part that has another one. Default: none.
+    pub cluster: Option<u64>,
     /// The remaining keys, which the handle reads when the part is opened.
-    pub(super) rest: Reader,
+    pub(crate) rest: Reader,
 }
 
-impl HostConfig {
+impl Config {
     /// Returns the default settings for `node`, which is one of `peers`.
+    ///
+    /// If all addresses are on loopback, the hosts found a cluster as soon as all of them run on
+    /// empty directories. Any other cluster waits for [`init`](crate::Host::init).
     pub fn new(
         node: NodeId,
         data: impl Into<PathBuf>,
@@ -111,14 +132,34 @@ impl HostConfig {
             data: data.into(),
             peers: peers.into_iter().map(|(node, address)| (node, address.to_string())).collect(),
             listen: None,
+            client_address: None,
             cluster: "default".to_owned(),
-            bootstrap: false,
             trusts_network: false,
             http_address: None,
             #[cfg(feature = "tls")]
             tls: None,
-            main_part: None,
             parts: BTreeMap::new(),
+            founding: Founding::OnLoopback,
+            tuning: Tuning::default(),
+        }
+    }
+
+    /// Returns a protocol name that includes the ids of the peers, such as `register-1-2-3`.
+    ///
+    /// Pass it to [`Running::start`](crate::Running::start) if the peers are the voters of the
+    /// protocol. A directory then refuses to start with other voters. If the name would be too
+    /// long, a hash replaces the ids.
+    #[must_use]
+    pub fn name_with_peers(&self, protocol: &str) -> String {
+        name_with_ids(protocol, &self.peers.keys().copied().collect())
+    }
+
+    /// Returns `founding`, which is `OnLoopback` only if the cluster is on one machine.
+    pub(super) fn effective_founding(&self) -> Founding {
+        let mut addresses = self.peers.values().flat_map(|list| split_addresses(list));
+        match self.founding {
+            Founding::OnLoopback if !addresses.all(is_on_loopback) => Founding::ByInit,
+            founding => founding,
         }
     }
 
@@ -128,12 +169,8 @@ impl HostConfig {
         self.listen.as_ref().or(own).map(|address| address.trim())
     }
 
-    pub(super) fn is_main_part(&self, name: &str) -> bool {
-        self.main_part.as_deref() == Some(name)
-    }
-
-    /// Checks all settings but the addresses, whose form depends on the transport.
-    pub(super) fn check(&self) -> Result<(), StartError> {
+    /// Checks all settings but the addresses of the peers, whose form depends on the transport.
+    pub(crate) fn check(&self) -> Result<(), StartError> {
         check_name("cluster", &self.cluster)?;
         if self.data.as_os_str().is_empty() {
             return Err(invalid("data", "name a directory"));
@@ -141,114 +178,93 @@ impl HostConfig {
         if !self.peers.contains_key(&self.node) {
             return Err(invalid("peers", format!("add the address of {} itself", self.node)));
         }
+        if !(1..=REQUESTS_MAX).contains(&self.max_requests) {
+            return Err(invalid("max_requests", format!("use 1 to {REQUESTS_MAX}")));
+        }
+        let ports = [
+            ("listen", &self.listen),
+            ("client_address", &self.client_address),
+            ("http_address", &self.http_address),
+        ];
+        for (key, address) in ports {
+            // Port 0 is valid for a listener, but not for an address that is dialed.
+            let Some(address) = address.as_deref().map(str::trim) else { continue };
+            let with_port = address.strip_suffix(":0").map(|host| format!("{host}:1"));
+            AddressError::check(with_port.as_deref().unwrap_or(address))
+                .map_err(|error| invalid(key, error.to_string()))?;
+        }
         if cfg!(not(feature = "http")) && self.http_address.is_some() {
             let reason = "this binary was built without the feature `http` of quorate";
             return Err(invalid("http_address", reason));
         }
 
-        if let Some(name) = &self.main_part {
-            check_part_name(name)?;
-        }
         for (name, part) in &self.parts {
             check_part_name(name)?;
-            let wrong = |reason| StartError::Part { name: name.clone(), reason };
-            part.check(self.node).map_err(wrong)?;
+            if part.members.as_ref().is_some_and(BTreeSet::is_empty) {
+                let reason = "`members` is empty: name at least one node".to_owned();
+                return Err(StartError::Part { name: name.clone(), reason });
+            }
         }
         Ok(())
     }
 
     pub(super) fn check_addresses(&self) -> Result<(), StartError> {
-        // A main part has the rules of a standalone handle. For example, `peers` may still list a
-        // removed member at the address of its successor.
-        if self.main_part.is_some() {
-            return Ok(());
-        }
-
         let mut owners = BTreeMap::new();
-        for (node, address) in &self.peers {
-            // This host may use port 0, which works as long as no peer has to dial it.
-            let has_any_port = *node == self.node && address.trim_end().ends_with(":0");
-            if !has_any_port {
-                let wrong = |reason| format!("the address of {node} is wrong: {reason}");
-                check_address(address).map_err(|reason| invalid("peers", wrong(reason)))?;
-            }
-            if let Some(other) = owners.insert(address.trim(), node) {
-                return Err(invalid("peers", format!("{other} and {node} have the same address")));
+        for (node, list) in &self.peers {
+            for address in split_addresses(list) {
+                // This host may use port 0, which works as long as no peer has to dial it.
+                let has_any_port = *node == self.node && address.ends_with(":0");
+                if !has_any_port {
+                    let wrong = |reason| format!("the address of {node} is wrong: {reason}");
+                    check_address(address).map_err(|reason| invalid("peers", wrong(reason)))?;
+                }
+                if let Some(other) = owners.insert(address, node) {
+                    let reason = format!("{other} and {node} have the same address");
+                    return Err(invalid("peers", reason));
+                }
             }
         }
         Ok(())
     }
 }
 
-impl PartConfig {
-    /// Returns the address on which `node` listened standalone, if the part still listens there.
-    pub(super) fn former_port(&self, node: NodeId) -> Option<&str> {
-        self.former_listen.as_ref().or_else(|| self.former_peers.get(&node)).map(String::as_str)
-    }
+impl Deref for Config {
+    type Target = Tuning;
 
-    fn check(&self, node: NodeId) -> Result<(), String> {
-        if self.members.as_ref().is_some_and(BTreeSet::is_empty) {
-            return Err("`members` is empty: name at least one node".to_owned());
-        }
-        if !self.former_peers.is_empty() && !self.former_peers.contains_key(&node) {
-            return Err(format!("`former_peers` lacks the address of {node} itself"));
-        }
-        for address in self.former_peers.values() {
-            AddressError::check(address).map_err(|error| format!("in `former_peers`, {error}"))?;
-        }
-        Ok(())
+    fn deref(&self) -> &Tuning {
+        &self.tuning
     }
 }
 
-/// Implements serde. Pass `tls` to include that field; without it, the key `tls` is an error.
-#[cfg(feature = "serde")]
-macro_rules! serde_config {
-    ($($tls:ident)?) => {
-        quorate_core::serde_settings! {
-            HostConfig,
-            defaults: Self::new(node, data, peers),
-            check: Self::check,
-            required { node: NodeId, data: PathBuf, peers: BTreeMap<NodeId, String> }
-            plain {
-                listen: Option<String>,
-                cluster: String,
-                bootstrap: bool,
-                trusts_network: bool,
-                http_address: Option<String>,
-                main_part: Option<String>,
-                parts: BTreeMap<String, PartConfig>,
-                $($tls: Option<crate::TlsConfig>,)?
-            }
-        }
-    };
-}
-
-#[cfg(all(feature = "serde", feature = "tls"))]
-serde_config!(tls);
-#[cfg(all(feature = "serde", not(feature = "tls")))]
-serde_config!();
-
-#[cfg(feature = "serde")]
-quorate_core::serde_settings! {
-    PartConfig,
-    defaults: Self::default(),
-    check: quorate_core::settings::always_valid,
-    writable: |config: &Self| {
-        config.rest.check_rest().or(Err("only `from_file` has the keys of a handle: use `on_with`"))
-    },
-    plain {
-        members: Option<BTreeSet<NodeId>>,
-        bootstrap: bool,
-        accept_lost_records: bool,
-        data: Option<PathBuf>,
-        former_peers: BTreeMap<NodeId, String>,
-        former_listen: Option<String>,
+impl DerefMut for Config {
+    fn deref_mut(&mut self) -> &mut Tuning {
+        &mut self.tuning
     }
-    skipped { rest }
 }
 
-pub(super) fn invalid(key: &'static str, reason: impl Into<String>) -> StartError {
-    StartError::Invalid { key, reason: reason.into() }
+/// Returns the addresses of one host, which may have several with commas between them.
+pub(super) fn split_addresses(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim)
+}
+
+/// Names are not resolved, because the same settings must mean the same on every machine.
+fn is_on_loopback(address: &str) -> bool {
+    let without_scheme = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let host_and_port = without_scheme.split('/').next().unwrap_or_default();
+    match host_and_port.parse::<SocketAddr>() {
+        Ok(socket) => socket.ip().to_canonical().is_loopback(),
+        Err(_) => host_and_port.starts_with("localhost:"),
+    }
+}
+
+/// See [`Config::name_with_peers`].
+pub(crate) fn name_with_ids(protocol: &str, nodes: &BTreeSet<NodeId>) -> String {
+    let ids: String = nodes.iter().map(|node| format!("-{}", node.0)).collect();
+    if protocol.len() + ids.len() <= NAME_BYTES_MAX {
+        return format!("{protocol}{ids}");
+    }
+    let hash = nodes.iter().fold(0, |hash, node| SplitMix64::new(hash ^ node.0).next_u64());
+    format!("{protocol}-of-voters-{hash:016x}")
 }
 
 /// Checks the name of a protocol or cluster. `key` names the setting in the error.
@@ -257,9 +273,18 @@ pub(crate) fn check_name(key: &'static str, name: &str) -> Result<(), StartError
     if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
         return Ok(());
     }
-    let reason = format!("use 1 to {NAME_BYTES_MAX} letters, digits, `.`, `-` and `_`");
-    Err(StartError::Invalid { key, reason })
+    Err(invalid(key, format!("use 1 to {NAME_BYTES_MAX} letters, digits, `.`, `-` and `_`")))
 }
 
+pub(super) fn invalid(key: &'static str, reason: impl Into<String>) -> StartError {
+    StartError::Invalid { key, reason: reason.into() }
+}
+
+/// The name of the part that `start` opens.
+pub(crate) const MAIN: &str = "main";
+
+/// Far more than any disk serves at once, and far below the limit of a semaphore.
+pub(crate) const REQUESTS_MAX: usize = 1 << 20;
+
 /// The protocol name and the cluster name must both fit into the handshake of a connection.
-pub(crate) const NAME_BYTES_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = 64;

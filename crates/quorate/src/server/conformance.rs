@@ -3,12 +3,12 @@
 use quorate_core::witness::Claim;
 use quorate_core::{Bytes, BytesMut, NodeId, Wire};
 
-use super::admin::{Request, Statuses};
+use super::admin::{Invitation, Request, Statuses};
 use super::backup::{CaptureReply, Form};
 use super::bootstrap::Survey;
 use super::catalog::Catalog;
 use super::part_file::PartFile;
-use super::preamble::{Answer, Channel, Preamble};
+use super::preamble::{Answer, Channel, Preamble, Route};
 use super::{MemberChange, Selection};
 
 /// Decodes the concatenated `fields`, and checks that the value round-trips.
@@ -31,8 +31,10 @@ fn item(fields: &[&[u8]]) -> Vec<u8> {
 
 #[test]
 fn a_preamble_keeps_its_hash() {
-    let preamble = Preamble { channel: Channel::Peers, part: "poll".into() };
-    assert_eq!(preamble.hash(), 0x8b11_6af5_b044_1485);
+    let preamble =
+        Preamble { route: Route { channel: Channel::Peers, part: "poll".into() }, identity: 7 };
+    assert_eq!(preamble.encode(), b"QRTH\x02\x01\x04poll\x07\0\0\0\0\0\0\0");
+    assert_eq!(preamble.hash(), 0x1271_c189_55cc_33c3);
 }
 
 #[test]
@@ -54,7 +56,7 @@ fn a_restored_part_keeps_its_line() {
 
 #[test]
 fn only_optional_lines_of_a_later_version_are_dropped() {
-    let with_line = |line| Catalog::parse(&format!("quorate-catalog 1\n{line}\nend\n"));
+    let with_line = |line| Catalog::parse(&format!("quorate-catalog 2\n{line}\nend\n"));
     assert_eq!(with_line("optional zone 4 west"), Some(Catalog::default()));
     assert_eq!(with_line("zone 4 west"), None);
 }
@@ -64,8 +66,12 @@ fn requests_keep_their_bytes() {
     let selection = Selection { is_forced: true, ..Selection::of(&["p"]) };
     let add = MemberChange::Add { node: NodeId(2), address: "a:1".into() };
     let remove = MemberChange::Remove { node: NodeId(2), is_forced: true };
-    let cases: [(&[&[u8]], Request); 13] = [
-        (&[b"\x01\x01"], Request::Survey { has_news: true }),
+    let invitation = Some(Invitation { identity: 3, from: NodeId(2), to: NodeId(3) });
+    let cases: [(&[&[u8]], Request); 16] = [
+        (&[b"\x01\x01", &[0; 8]], Request::Survey { has_news: true, invitation: None }),
+        (&[b"\x01\0", THREE, TWO, THREE], Request::Survey { has_news: false, invitation }),
+        (&[b"\x0f"], Request::Init),
+        (&[b"\x10"], Request::Found),
         (&[b"\x02"], Request::Status),
         (&[b"\x03"], Request::Statuses),
         (
@@ -112,10 +118,13 @@ fn answers_keep_their_bytes() {
     let catalog = item(&[CATALOG.as_bytes()]);
     let plans = b"\x01\x04\x01p\x013";
     let lists = [&b"\x01"[..], &item(&[&file]), plans, b"\x01\x02\x01*"].concat();
-    let survey: Survey = read(&[TWO, b"\x04shop\x01", &catalog, &lists]);
+    let old_data = item(&[THREE, b"\0"]);
+    let survey: Survey = read(&[TWO, b"\x04shop\x031,2\x01\x01", &old_data, &catalog, &lists]);
     assert!(survey.survivors.contains("*"));
     assert_eq!(survey.planned["p"], [NodeId(3)].into());
-    assert!(survey.may_bootstrap && survey.catalog.hosts[&NodeId(3)].is_removed);
+    assert_eq!(survey.old_data.unwrap().identity, Some(3));
+    assert_eq!(survey.founding, super::Founding::OnLoopback);
+    assert!(survey.catalog.hosts[&NodeId(3)].is_removed);
     assert_eq!(survey.catalog.identity, Some(0xab));
     assert_eq!(survey.active[0].kind, "node");
     assert_eq!(read::<CaptureReply>(&[TWO, b"\x01", &file]).form, Form::State);

@@ -3,25 +3,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 use quorate_core::NodeId;
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::directory::StartError;
 use quorate_transport::rpc;
-use quorate_wal::data_dir::{HOST_DIRECTORY, PART, Place};
+use quorate_wal::data_dir::Place;
 
-use super::HostConfig;
-use super::builder::OpenDisk;
 use super::catalog::Catalog;
-use super::main_part::MainPartHosts;
+use super::config::split_addresses;
+use super::disks::Disks;
+use super::founding::OldData;
 use super::router::Router;
+use super::{Config, Shared};
 use crate::server::security::Security;
 
 pub(super) struct Context {
-    pub(super) config: HostConfig,
+    pub(super) config: Config,
     pub(super) runtime: AnyRuntime,
     /// The runtime for connections to other hosts. The same as `runtime`, unless the user has
     /// supplied a transport.
@@ -30,46 +31,63 @@ pub(super) struct Context {
     pub(super) has_user_transport: bool,
     /// The address of the port, if the host has one.
     pub(super) address: Option<SocketAddr>,
+    /// The addresses of the ports for clients and for HTTP, if the settings name them.
+    pub(super) client_address: Option<SocketAddr>,
+    pub(super) http_address: Option<SocketAddr>,
     pub(super) security: Security,
     pub(super) router: Arc<Router>,
     pub(super) disks: Disks,
     /// The catalog as it is on disk. A change appears here only after it has been saved.
     pub(super) catalog: Mutex<Catalog>,
-    /// Empty unless the host has a main part.
-    pub(super) main_part_hosts: Mutex<MainPartHosts>,
+    /// Set if the host had data, but was not established, when it started or opened a part.
+    pub(super) old_data: Mutex<Option<OldData>>,
+    /// Whether most hosts belong to another cluster. The parts then serve nothing.
+    pub(super) is_refused: AtomicBool,
+    /// Weak, because the host owns its parts, which own this context.
+    pub(super) host: OnceLock<Weak<Shared>>,
     /// The problems of the host itself, by their topics.
     pub(super) warnings: Mutex<BTreeMap<&'static str, String>>,
 }
 
-/// The directories of a host and of its parts.
-pub(super) struct Disks {
-    data: PathBuf,
-    /// The parts whose settings name a directory.
-    custom_paths: BTreeMap<String, PathBuf>,
-    runtime: AnyRuntime,
-    /// `None` if the host uses the file system.
-    user_disks: Option<Mutex<UserDisks>>,
-}
-
-/// The user's function for opening disks, and its results. Each disk is opened only once.
-struct UserDisks {
-    open: OpenDisk,
-    opened: BTreeMap<String, Place>,
-}
-
 impl Context {
-    /// Returns the members of the main part, if there is one. Otherwise returns the hosts in the
-    /// settings and those that were added, without the removed ones.
-    pub(super) fn hosts(&self) -> BTreeSet<NodeId> {
-        if self.config.main_part.is_some() {
-            let MainPartHosts { members, joining } = &*self.main_part_hosts.lock();
-            let known = if members.is_empty() { &self.config.peers } else { members };
-            return known.keys().chain(joining.keys()).copied().collect();
-        }
+    pub(super) fn set_catalog(&self, catalog: Catalog) {
+        self.router.set_identity(catalog.identity);
+        *self.catalog.lock() = catalog;
+    }
 
+    pub(super) fn identity(&self) -> Option<u64> {
+        self.catalog.lock().identity
+    }
+
+    /// Returns the hosts of the cluster. Until this host is established, these are the ones that
+    /// its settings and its old data name.
+    pub(super) fn hosts(&self) -> BTreeSet<NodeId> {
         let catalog = self.catalog.lock();
-        let all = self.config.peers.keys().chain(catalog.hosts.keys()).copied();
-        all.filter(|node| !catalog.hosts.get(node).is_some_and(|entry| entry.is_removed)).collect()
+        let mut hosts: BTreeSet<NodeId> = catalog.hosts.keys().copied().collect();
+        if catalog.identity.is_none() {
+            hosts.extend(self.config.peers.keys());
+            hosts.extend(self.old_data.lock().iter().flat_map(|old| old.members.keys()));
+        }
+        hosts.retain(|node| !catalog.hosts.get(node).is_some_and(|entry| entry.is_removed));
+        hosts
+    }
+
+    /// Returns the peers in the settings that the catalog does not mention. If the catalog is an
+    /// old copy, they may be members that have joined since.
+    pub(super) fn unlisted_peers(&self) -> BTreeSet<NodeId> {
+        let catalog = self.catalog.lock();
+        self.config.peers.keys().copied().filter(|node| !catalog.hosts.contains_key(node)).collect()
+    }
+
+    /// Returns the `peers` of the settings, with the addresses that this host dials.
+    pub(super) fn configured_hosts(&self) -> BTreeMap<NodeId, String> {
+        let mut hosts = self.config.peers.clone();
+        if self.has_user_transport {
+            for (node, address) in &mut hosts {
+                *address = node.to_string();
+            }
+        }
+        hosts
     }
 
     /// Returns whether the catalog lists this host as removed.
@@ -84,16 +102,21 @@ impl Context {
             return vec![node.to_string()];
         }
 
-        let added = if self.config.main_part.is_some() {
-            let MainPartHosts { members, joining } = &*self.main_part_hosts.lock();
-            joining.get(&node).or_else(|| members.get(&node)).cloned()
-        } else {
-            self.catalog.lock().hosts.get(&node).map(|entry| entry.address.clone())
-        };
+        // The settings replace the first address of a host. Otherwise a copy of the volumes, with
+        // new settings, would dial the original cluster. After an `add`, either may be out of date.
+        let configured = self.config.peers.get(&node).cloned();
+        let entry = self.catalog.lock().hosts.get(&node).cloned();
+        let listed = entry.filter(|entry| entry.version > 0 || configured.is_none());
+        let mut lists = Vec::from_iter(listed.map(|entry| entry.address));
+        lists.extend(configured);
+        if lists.is_empty() {
+            lists.extend(
+                self.old_data.lock().iter().filter_map(|old| old.members.get(&node)).cloned(),
+            );
+        }
 
-        // Either the cluster or the settings may be out of date, so return both addresses.
-        let configured = self.config.peers.get(&node).map(|address| address.trim().to_owned());
-        let mut addresses: Vec<String> = added.into_iter().chain(configured).collect();
+        let mut addresses: Vec<String> =
+            lists.iter().flat_map(|list| split_addresses(list)).map(str::to_owned).collect();
         addresses.retain(|address| !address.is_empty());
         addresses.dedup();
         addresses
@@ -121,52 +144,6 @@ impl Context {
             #[cfg(feature = "tracing")]
             tracing::warn!(node = self.config.node.0, problem = warning, "problem found");
         }
-    }
-}
-
-impl Disks {
-    pub(super) fn new(config: &HostConfig, runtime: &AnyRuntime, open: Option<OpenDisk>) -> Self {
-        let parts = config.parts.iter();
-        let custom_paths =
-            parts.filter_map(|(name, part)| Some((name.clone(), part.data.clone()?)));
-        Self {
-            data: config.data.clone(),
-            custom_paths: custom_paths.collect(),
-            runtime: runtime.clone(),
-            user_disks: open.map(|open| Mutex::new(UserDisks { open, opened: BTreeMap::new() })),
-        }
-    }
-
-    /// Returns the directory of the host itself. May block.
-    pub(super) fn of_host(&self) -> Result<Place, StartError> {
-        self.open(HOST_DIRECTORY, self.data.clone())
-    }
-
-    /// Returns the directory of the part `name`. May block.
-    pub(super) fn of_part(&self, name: &str) -> Result<Place, StartError> {
-        match self.custom_paths.get(name) {
-            Some(path) => Ok(path.into()),
-            None => self.open(name, self.data.join(name)),
-        }
-    }
-
-    /// Returns whether the part has a directory here. An unreadable one counts as present. May
-    /// block.
-    pub(super) fn has_part(&self, name: &str) -> bool {
-        let Ok(place) = self.of_part(name) else { return true };
-        place.has(PART).unwrap_or(true)
-    }
-
-    fn open(&self, name: &str, path: PathBuf) -> Result<Place, StartError> {
-        let Some(user_disks) = &self.user_disks else { return Ok(Place::from(&path)) };
-        let UserDisks { open, opened } = &mut *user_disks.lock();
-        if let Some(place) = opened.get(name) {
-            return Ok(place.clone());
-        }
-
-        let place = open(name, path.clone(), &self.runtime).map_err(failed(&Place::from(&path)))?;
-        opened.insert(name.to_owned(), place.clone());
-        Ok(place)
     }
 }
 

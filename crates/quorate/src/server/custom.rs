@@ -12,7 +12,7 @@ use quorate_transport::rpc;
 use quorate_transport::tcp::{self, Tcp};
 
 use super::dial::ChannelNetwork;
-use super::preamble::{Channel, Preamble};
+use super::preamble::{Channel, Route};
 use super::router::NO_ADDRESS;
 use super::{Host, Kind, MemberChange, Members, Operations, Part, PartStatus};
 use crate::server::security::Right;
@@ -129,7 +129,7 @@ impl CustomPart {
     ///
     /// # Errors
     ///
-    /// If the part has a [former port](crate::host::PartConfig::former_listen), and that is in use.
+    /// If `tune` makes the settings invalid.
     pub fn start_tcp(&self, tune: impl FnOnce(&mut tcp::Config)) -> io::Result<Tcp> {
         // The epoch must grow with each start, so that peers prefer the newer connection. The low
         // bits leave room for the connections of this run.
@@ -185,8 +185,8 @@ impl CustomPart {
         let mut config = self.part.security().peer_rpc_config();
         tune(&mut config);
 
-        let preamble = Preamble { channel: Channel::Clients, part: self.part.name().to_owned() };
-        let network = ChannelNetwork::of_host(&self.part.0.host, preamble);
+        let route = Route { channel: Channel::Clients, part: self.part.name().to_owned() };
+        let network = ChannelNetwork::of_host(&self.part.0.host, route);
         rpc::Client::with_config(self.part.runtime().with_network(network), address, config)
     }
 
@@ -247,7 +247,7 @@ impl<O: Operable> Operations for CustomOperations<O> {
 }
 
 /// Stateless, because the host knows none of the files.
-const KIND: Kind = Kind { name: "custom", members: Members::Stateless };
+const KIND: Kind = Kind::new("custom", Members::Stateless);
 
 const NOT_NODE_OR_ADMIN: &str =
     "the certificate of the caller is not that of a node or an administrator";

@@ -26,7 +26,6 @@ pub(crate) trait Pages: Send + Sync + 'static {
 }
 
 #[derive(Debug)]
-#[expect(clippy::exhaustive_enums, reason = "other crates only make pages")]
 pub(crate) enum Page {
     /// Status 200, with a line of text.
     Passed(String),

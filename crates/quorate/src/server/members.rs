@@ -4,6 +4,7 @@
 //! failure.
 
 mod checks;
+mod of_part;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -41,10 +42,19 @@ impl Host {
     /// # Errors
     ///
     /// [`AdminError`] if the host has open sagas, or sagas or CRDTs that cannot be checked, or if
-    /// no majority of the other hosts answers. `quorate remove --force` overrides these checks.
-    /// Also as for [`add`](Self::add).
+    /// no majority of the other hosts answers. Also as for [`add`](Self::add).
     pub async fn remove(&self, node: NodeId) -> Result<String, AdminError> {
         let change = MemberChange::Remove { node, is_forced: false };
+        self.shared.change(change, &Selection::default()).await.map_err(AdminError::failed)
+    }
+
+    /// Like [`remove`](Self::remove), without its checks. Data that only this host has is lost.
+    ///
+    /// # Errors
+    ///
+    /// [`AdminError`] if a part has failed: call this again.
+    pub async fn force_remove(&self, node: NodeId) -> Result<String, AdminError> {
+        let change = MemberChange::Remove { node, is_forced: true };
         self.shared.change(change, &Selection::default()).await.map_err(AdminError::failed)
     }
 }
@@ -75,17 +85,10 @@ impl Shared {
         }
 
         // The parts need the address of a new host to add it, so the host comes first.
-        let has_main_part = self.context.config.main_part.is_some();
-        // This guard keeps a new host among the hosts until the change ends.
-        let mut _joining = None;
         match &change {
-            MemberChange::Add { node, address } => {
+            MemberChange::Add { .. } => {
                 self.check_parts(&change, selection).await?;
-                if has_main_part {
-                    _joining = Some(self.admit_joining(*node, address));
-                } else {
-                    self.store_change(&change).await?;
-                }
+                self.store_change(&change).await?;
                 statuses = self.statuses().await;
             }
             MemberChange::Remove { node, is_forced } => {
@@ -111,9 +114,7 @@ impl Shared {
         }
 
         // Remove the host from the catalog last, because the parts need to reach it until now.
-        if has_main_part {
-            self.follow_main_part().await;
-        } else if matches!(change, MemberChange::Remove { .. }) && selection.parts.is_empty() {
+        if matches!(change, MemberChange::Remove { .. }) && selection.parts.is_empty() {
             self.store_change(&change).await?;
         }
         Ok(report)
@@ -288,13 +289,21 @@ impl Shared {
         let members = statuses
             .of_part(name)
             .filter(|(host, part)| part.is_live && part.members.contains(host));
-        let best = members.max_by_key(|(host, part)| {
+        let mut members = Vec::from_iter(members);
+        members.sort_by_key(|(host, part)| {
             (part.is_ready, *host != node, part.members.contains(&node) == is_removal)
         });
-        let (member, _) =
-            best.ok_or("no member runs it; delete the directory of a retired part")?;
+        let (best, _) =
+            members.pop().ok_or("no member runs it; delete the directory of a retired part")?;
+
         let request = Request::ChangePart { part: name.to_owned(), change: change.clone() };
-        self.call(member, &request, Duration::MAX).await
+        match (self.call(best, &request, Duration::MAX).await, members.pop()) {
+            // Only Raft lets a member remove itself.
+            (Err(_), Some((other, _))) if best == node && is_removal => {
+                self.call(other, &request, Duration::MAX).await
+            }
+            (outcome, _) => outcome,
+        }
     }
 
     /// Checks that `node` answers at `address`, and returns the address to store. With a mistyped
@@ -319,7 +328,10 @@ impl Shared {
 
     /// Saves the change in the catalog, and waits for the reachable hosts to copy it, because the
     /// operator may shut this host down next.
-    async fn store_change(self: &Arc<Self>, change: &MemberChange) -> Result<(), String> {
+    pub(super) async fn store_change(
+        self: &Arc<Self>,
+        change: &MemberChange,
+    ) -> Result<(), String> {
         self.change_host(change.clone())
             .await
             .map_err(|error| format!("cannot store the change: {error}"))?;

@@ -36,8 +36,8 @@ impl Shared {
             parts.add(Some(&part.name), &part_metrics(part));
         }
         for (attached, text) in attached.iter().zip(texts) {
-            // These keep the series that they have without a host.
-            let is_unlabeled = attached.part.is_main() || attached.operations.custom().is_some();
+            // A custom part chooses its own labels.
+            let is_unlabeled = attached.operations.custom().is_some();
             let label = if is_unlabeled { None } else { Some(attached.part.name()) };
             parts.add(label, &text.unwrap_or_default());
         }

@@ -6,12 +6,10 @@ use std::task::{self, Poll};
 
 use futures::future::BoxFuture;
 use hyper::{Request, Response};
-use quorate_transport::directory::StartError;
 use tower_service::Service;
 
-use super::context::Context;
 use super::{Host, Operable, PartStatus, Shared};
-use crate::server::http::{HttpPort, Page, Pages, respond};
+use crate::server::http::{Page, Pages, respond};
 
 /// A tower `Service` for the metrics and health probes of a host. It exposes no stored data, but it
 /// does reveal problems and peer addresses, so do not make it public.
@@ -32,7 +30,7 @@ pub struct MonitoringService {
 
 impl Host {
     /// Returns a service with the same pages as
-    /// [`HostConfig::http_address`](crate::HostConfig::http_address), to mount in your own HTTP
+    /// [`Config::http_address`](crate::Config::http_address), to mount in your own HTTP
     /// server. In axum, pass it to `fallback_service` or `nest_service`.
     #[must_use]
     pub fn monitoring_service(&self) -> MonitoringService {
@@ -141,13 +139,6 @@ fn to_open_metrics(text: &str) -> String {
         converted.push('\n');
     }
     converted + "# EOF\n"
-}
-
-/// Opens the monitoring port, if the settings name one.
-pub(super) async fn listen(context: &Context) -> Result<Option<HttpPort>, StartError> {
-    let Some(address) = &context.config.http_address else { return Ok(None) };
-    let port = HttpPort::open(&context.runtime, address).await;
-    port.map(Some).map_err(|source| StartError::Listen { address: address.clone(), source })
 }
 
 #[cfg(test)]

@@ -49,52 +49,43 @@ enum Stored {
     Held(PartFile),
     /// The part has been released here, and may have acknowledged data.
     Active(PartFile),
-    /// A handle has run here without a host. The handle validates the data itself.
+    /// A standalone handle of release 0.1 has run here. The handle validates the data itself.
     Standalone,
 }
 
 #[doc(hidden)]
 impl Host {
-    /// Waits up to a second for the peers that have not been asked since the start.
-    pub fn hear_from_peers(&self) -> BoxFuture<'_, ()> {
-        self.shared.first_survey().boxed()
-    }
-
     /// Prepares the part `name`. A part that has ended can be opened again.
     pub fn open_part<'a>(
         &'a self,
         name: &'a str,
         kind: Kind,
     ) -> BoxFuture<'a, Result<Opening, StartError>> {
+        self.open_part_of(name, kind, None)
+    }
+
+    /// Like `open_part`. With `founders`, the handle names the initial members itself.
+    pub(crate) fn open_part_of<'a>(
+        &'a self,
+        name: &'a str,
+        kind: Kind,
+        founders: Option<BTreeSet<NodeId>>,
+    ) -> BoxFuture<'a, Result<Opening, StartError>> {
         Box::pin(async move {
             check_part_name(name)?;
-            check_name("protocol", kind.name)?;
+            check_name("protocol", &kind.name)?;
             let reservation = Reservation::take(self, name)?;
 
             let context = Arc::clone(&self.shared.context);
             let runtime = context.runtime.clone();
-            let config = context.config.parts.get(name).cloned().unwrap_or_default();
-            let is_main = context.config.is_main_part(name);
-            if is_main && kind.members != Members::Managed {
-                return Err(refusal(name, NO_MAIN_PART));
-            }
-            let mut former_port = None;
-            if let Some(address) = config.former_port(self.node()) {
-                let failed = |source| StartError::Listen { address: address.to_owned(), source };
-                former_port = Some(runtime.resolve(address).await.map_err(failed)?);
+            let mut config = context.config.parts.get(name).cloned().unwrap_or_default();
+            if founders.is_some() {
+                config.members.clone_from(&founders);
             }
 
-            // A main part, and a shared part with its own data, can start at once. In all other
-            // cases, the checks below depend on what the peers know.
-            let is_stored = self.shared.registry.lock().stored.contains_key(name);
-            let was_restored = context.catalog.lock().restored.contains_key(name);
+            // The checks below depend on what the peers know, and a host may have been added.
+            self.shared.first_survey().await;
             let recovery = self.shared.recoveries.lock().take(name);
-            let is_local = kind.members == Members::Local;
-            let may_be_held = !is_stored && !is_main;
-            let needs_peers = may_be_held || is_local || was_restored || recovery.is_some();
-            if needs_peers && kind.members != Members::Stateless {
-                self.shared.first_survey().await;
-            }
 
             // Two survivors would each continue as a cluster of their own.
             let view = self.shared.view();
@@ -106,8 +97,9 @@ impl Host {
                 return Err(refusal(name, reason));
             }
 
-            let plan = Plan { context, name: name.to_owned(), kind, config, view, recovery };
-            let part = runtime.blocking(move || plan.prepare(former_port)).await;
+            let plan =
+                Plan { context, name: name.to_owned(), kind, config, founders, view, recovery };
+            let part = runtime.blocking(move || plan.prepare()).await;
             Ok(Opening { part: part.map_err(StartError::Thread)??, reservation })
         })
     }
@@ -152,6 +144,8 @@ impl Opening {
             operations.stop().await;
             return Err(error);
         }
+
+        host.shared.learn_old_members(&part, &*operations).await;
 
         // The hosts may have changed during the start.
         part.refresh_addresses();
@@ -207,13 +201,14 @@ struct Plan {
     name: String,
     kind: Kind,
     config: PartConfig,
+    founders: Option<BTreeSet<NodeId>>,
     view: View,
     recovery: Option<Recovery>,
 }
 
 impl Plan {
     /// Builds the `Part` from its directory, which is created if it is missing. Blocks on disk I/O.
-    fn prepare(mut self, former_port: Option<std::net::SocketAddr>) -> Result<Part, StartError> {
+    fn prepare(mut self) -> Result<Part, StartError> {
         let is_stateless = self.kind.members == Members::Stateless;
         let is_local = self.kind.members == Members::Local;
         let place = self.context.disks.of_part(&self.name)?;
@@ -225,13 +220,19 @@ impl Plan {
         let stored = self.read_directory(&place)?;
         let is_empty = matches!(stored, Stored::Nothing | Stored::Held(_)) && !is_stateless;
         let members = self.members(&stored);
-        let is_member = members.contains(&self.view.own.node);
+        let has_data = !is_empty && !is_stateless;
 
-        // An empty part skips the hold only with the operator's consent. For a local part, a
-        // recovery counts as consent, because no peer could rebuild it.
-        let has_consent = self.config.bootstrap || (is_local && self.recovery.is_some());
-        let is_main = self.context.config.is_main_part(&self.name);
-        let skips_hold = is_main || (is_member && has_consent);
+        // For a local part, a recovery is the consent to start empty, because no peer could rebuild
+        // it.
+        if is_local && is_empty && self.recovery.is_some() {
+            self.recovery = Some(Recovery::BeginsAnew);
+        }
+
+        // Data without an identity must not be replaced by a new cluster.
+        let is_established = self.view.own.catalog.identity.is_some();
+        if has_data && !is_established {
+            self.context.old_data.lock().get_or_insert_default();
+        }
 
         // A restored part is held too. This host stays in the list until the peers confirm the
         // restore.
@@ -239,57 +240,51 @@ impl Plan {
             Stored::Active(_) => read_pending_members(&place).map_err(failed(&place))?,
             _ => Vec::new(),
         };
-        let is_held = (is_empty && !skips_hold) || pending_members.contains(&self.view.own.node);
+        let is_restoring = pending_members.contains(&self.view.own.node);
+        let is_held = is_empty || is_restoring || (has_data && !is_established);
 
         // A host without data for this part cannot be its survivor.
-        let recovery =
-            self.recovery.map(|role| if is_empty { Recovery::AcceptsLoss } else { role });
+        if is_empty && self.recovery == Some(Recovery::Survivor) {
+            self.recovery = Some(Recovery::AcceptsLoss);
+        }
 
         let part = Part(Arc::new(PartState {
             host: Arc::clone(&self.context),
             name: self.name.clone(),
-            kind: self.kind,
+            kind: self.kind.clone(),
             config: self.config.clone(),
             runtime: self.context.runtime.of_part(&self.name),
-            peers: self.peers(&members),
+            peers: self.peers(&members, has_data),
             members,
             place,
-            former_port,
-            may_bootstrap: !is_main || self.may_bootstrap_main_part(),
+            has_data,
+            has_existed: self.view.has_existed(&self.name, &self.kind),
             hold: Arc::new(Hold::new(is_held)),
-            recovery,
+            recovery: self.recovery,
             must_match_backup,
             pending_members: Mutex::new(pending_members),
             dialed: Mutex::default(),
-            recalled: self.view.recalled_claims(&key_of(&self.name, self.kind, self.view.own.node)),
+            recalled: self.view.recalled_claims(&key_of(
+                &self.name,
+                &self.kind,
+                self.view.own.node,
+            )),
             directory: Mutex::default(),
         }));
-        if is_main {
-            // The part votes from its start on, so its files must never be marked as held.
-            DataDir::create(&part.0.place).map_err(failed(&part.0.place))?;
-        } else if is_empty {
+        if is_empty {
             self.prepare_empty(&part, stored)?;
         }
         Ok(part)
     }
 
-    /// After a restore or a recovery, one host has the data, and the empty ones must wait for it.
-    fn may_bootstrap_main_part(&self) -> bool {
-        let was_restored = self.view.own.catalog.restored.contains_key(&self.name);
-        self.context.config.bootstrap && !was_restored && self.recovery.is_none()
-    }
-
     /// Creates the directory of a part that has no data, and marks it as held.
     fn prepare_empty(&self, part: &Part, stored: Stored) -> Result<(), StartError> {
-        // A hold only blocks connections, and a sole member bootstraps without any. So decide now,
-        // before the handle starts.
-        let is_alone = part.peers().len() == 1 && self.kind.members != Members::Local;
-        if is_alone && part.0.hold.is_held() {
+        // A sole member has no peer to wait for, so report at once what the operator must do.
+        if part.peers().len() == 1 && self.kind.members != Members::Local {
             match self.view.decide(&part.candidate()) {
                 Decision::Release => part.release(),
-                Decision::Wait(why) | Decision::Outsider(why) => {
-                    return Err(refusal(&self.name, why));
-                }
+                Decision::Hold(_, _) if self.view.own.catalog.identity.is_none() => {}
+                Decision::Hold(_, why) => return Err(refusal(&self.name, why)),
             }
         }
 
@@ -297,7 +292,11 @@ impl Plan {
         let file = PartFile { is_held: true, ..part.active_file() };
         let place = part.place();
         let directory = DataDir::create(&place).map_err(failed(&place))?;
-        if matches!(stored, Stored::Held(former) if former != file) {
+        // A local-first part keeps its files, because it has acknowledged writes while it was held.
+        let is_stale = |former: PartFile| former != file && !self.kind.is_local_first;
+        if let Stored::Held(former) = stored
+            && is_stale(former)
+        {
             // An earlier held start guessed other members, and the handle has stored them.
             directory.set_aside(|_| true).map_err(failed(&place))?;
         }
@@ -352,10 +351,9 @@ impl Plan {
 
     /// Returns the initial members of the part.
     fn members(&self, stored: &Stored) -> BTreeSet<NodeId> {
-        let Self { context, config, view, .. } = self;
-        if context.config.is_main_part(&self.name) {
-            let all = || context.config.peers.keys().copied().collect();
-            return config.members.clone().unwrap_or_else(all);
+        let Self { config, view, .. } = self;
+        if let Some(founders) = &self.founders {
+            return founders.clone();
         }
         if let Stored::Active(file) = stored {
             return file.members.clone();
@@ -365,21 +363,20 @@ impl Plan {
         }
 
         // Members that the cluster already knows take priority over the settings, unless the
-        // operator forces a new bootstrap. The default is all hosts.
-        let former: BTreeSet<NodeId> = config.former_peers.keys().copied().collect();
-        let configured = config.members.clone().or_else(|| (!former.is_empty()).then_some(former));
+        // operator begins the part anew. The default is all hosts.
+        let configured = config.members.clone();
         let known = view.known_members(&self.name);
-        let chosen = if config.bootstrap { configured.or(known) } else { known.or(configured) };
+        let chosen = if self.recovery == Some(Recovery::BeginsAnew) {
+            configured.or(known)
+        } else {
+            known.or(configured)
+        };
         chosen.unwrap_or_else(|| view.hosts.iter().copied().chain([view.own.node]).collect())
     }
 
     /// Returns the nodes and addresses with which the handle is configured, including this node.
-    fn peers(&self, members: &BTreeSet<NodeId>) -> BTreeMap<NodeId, String> {
+    fn peers(&self, members: &BTreeSet<NodeId>, has_data: bool) -> BTreeMap<NodeId, String> {
         let Self { view, .. } = self;
-        if self.context.config.is_main_part(&self.name) {
-            return self.context.config.peers.clone();
-        }
-
         let mut nodes = match self.kind.members {
             Members::Fixed | Members::Local => members.clone(),
             // A bootstrap waits for every peer, so leave out the hosts that may never run this
@@ -392,13 +389,20 @@ impl Plan {
         };
         nodes.insert(view.own.node);
 
-        // Prefer the standalone addresses. A handle may replicate them to peers that have not
-        // migrated yet, and those cannot dial a host.
-        let address_of = |node| match self.config.former_peers.get(&node) {
-            Some(former) => former.clone(),
-            None => self.context.addresses_of(node).into_iter().next().unwrap_or_default(),
-        };
-        nodes.into_iter().map(|node| (node, address_of(node))).collect()
+        // Only later members can tell a founder that it has an old copy, or has lost its data.
+        if self.kind.members == Members::Managed && (has_data || self.founders.is_some()) {
+            nodes.extend(self.context.unlisted_peers());
+        }
+
+        let address_of =
+            |node| self.context.addresses_of(node).into_iter().next().unwrap_or_default();
+        let mut peers = BTreeMap::from_iter(nodes.into_iter().map(|node| (node, address_of(node))));
+
+        // After a move, only the settings have the address of this host.
+        if !self.context.has_user_transport {
+            peers.insert(view.own.node, self.context.config.peers[&view.own.node].clone());
+        }
+        peers
     }
 }
 
@@ -409,7 +413,5 @@ pub(super) fn has_data(directory: &DataDir) -> std::io::Result<bool> {
 fn refusal(name: &str, reason: impl Into<String>) -> StartError {
     StartError::Part { name: name.to_owned(), reason: reason.into() }
 }
-
-const NO_MAIN_PART: &str = "a `main_part` needs Raft: name another part, or none";
 
 const STOPPED: &str = "its host has stopped: start a new one";

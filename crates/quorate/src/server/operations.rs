@@ -1,19 +1,44 @@
 //! The interface that a handle implements to run as a part of a host.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use quorate_core::NodeId;
 
-use super::{Capture, Operable, PartStatus, Roster};
+use super::{Capture, Operable, PartStatus};
 
 /// A kind of handle.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[expect(clippy::exhaustive_structs, reason = "each family has it as a constant")]
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
 pub struct Kind {
     /// A name such as `work-queue`. It is stored, and directories and peers of another kind are
     /// refused.
-    pub name: &'static str,
-    pub members: Members,
+    pub(crate) name: Cow<'static, str>,
+    pub(crate) members: Members,
+    /// Whether the stored data names the initial members, so that a guess cannot be corrected.
+    pub(crate) names_founders: bool,
+    /// Whether a new part takes requests while it still waits for its peers.
+    pub(crate) is_local_first: bool,
+}
+
+/// The cluster of a part, as its own data describes it.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Roster {
+    /// `None` if the protocol has no identity, or the part has not learned it.
+    pub(crate) identity: Option<u64>,
+    /// The address of each member, which may be empty. A part without data has no members.
+    pub(crate) members: BTreeMap<NodeId, String>,
+}
+
+impl Kind {
+    /// Returns the kind `name`.
+    #[must_use]
+    pub const fn new(name: &'static str, members: Members) -> Self {
+        let names_founders = matches!(members, Members::Fixed);
+        Self { name: Cow::Borrowed(name), members, names_founders, is_local_first: false }
+    }
 }
 
 /// How a kind of part gets its members.
@@ -110,9 +135,14 @@ pub trait Operations: Send + Sync + 'static {
         ready(()).boxed()
     }
 
-    /// Returns the cluster of a part with [`Members::Managed`], or `None` if the part has stopped.
+    /// Returns the cluster of the part, or `None` if the part has stopped or has no peers.
     fn roster(&self) -> BoxFuture<'_, Option<Roster>> {
         ready(None).boxed()
+    }
+
+    /// Returns whether the part has ended because it was removed from its cluster.
+    fn was_removed(&self) -> bool {
+        false
     }
 
     /// Returns the application's code, if this is a `CustomPart`.

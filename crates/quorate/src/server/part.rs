@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::{fmt, io};
 
 use parking_lot::Mutex;
@@ -13,13 +14,13 @@ use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::tcp::Tcp;
 use quorate_wal::data_dir::Place;
 
-use super::bootstrap::{Candidate, Hold};
+use super::bootstrap::{Candidate, Cause, Hold};
 use super::context::Context;
 use super::dial::ChannelNetwork;
 use super::part_file::PartFile;
-use super::preamble::{Channel, Preamble};
+use super::preamble::{Channel, Route};
 use super::tunnel::check_address;
-use super::{Kind, PartConfig, Recovery};
+use super::{Config, Kind, PartConfig, Recovery, Shared};
 use crate::server::security::Security;
 use crate::server::settings::Reader;
 
@@ -28,6 +29,10 @@ use crate::server::settings::Reader;
 #[doc(hidden)]
 #[derive(Clone)]
 pub struct Part(pub(super) Arc<PartState>);
+
+/// A reference to a part from something that the part owns, such as the gate of its transport.
+#[derive(Debug)]
+pub(crate) struct WeakPart(Weak<PartState>);
 
 pub(super) struct PartState {
     pub(super) host: Arc<Context>,
@@ -38,10 +43,10 @@ pub(super) struct PartState {
     pub(super) place: Place,
     pub(super) members: BTreeSet<NodeId>,
     pub(super) peers: BTreeMap<NodeId, String>,
-    /// The port that the handle used when it ran standalone, while it migrates to a host.
-    pub(super) former_port: Option<SocketAddr>,
-    /// False for a main part that must wait until it is added or rebuilt.
-    pub(super) may_bootstrap: bool,
+    /// Whether the directory had data when the part was opened.
+    pub(super) has_data: bool,
+    /// Whether the cluster was known to have the part when it was opened.
+    pub(super) has_existed: bool,
     /// Blocks connections and requests until the host lets the part start.
     pub(super) hold: Arc<Hold>,
     pub(super) recovery: Option<Recovery>,
@@ -82,16 +87,6 @@ impl Part {
         &self.0.host.config.cluster
     }
 
-    #[must_use]
-    pub fn trusts_network(&self) -> bool {
-        self.0.host.config.trusts_network
-    }
-
-    #[must_use]
-    pub fn config(&self) -> &PartConfig {
-        &self.0.config
-    }
-
     /// Returns the part's settings that the host has not consumed. Take the handle's keys, and then
     /// call `check_rest` to reject unknown ones.
     #[must_use]
@@ -115,12 +110,6 @@ impl Part {
     #[must_use]
     pub fn members(&self) -> &BTreeSet<NodeId> {
         &self.0.members
-    }
-
-    /// Returns whether the initial members may form a new cluster, once the part is not held.
-    #[must_use]
-    pub fn may_bootstrap(&self) -> bool {
-        self.0.may_bootstrap
     }
 
     /// Returns the peers with which to configure the handle, including this node. The address of a
@@ -160,9 +149,6 @@ impl Part {
     pub fn peer_runtime(&self) -> AnyRuntime {
         let mut network = self.network(Channel::Peers);
         network.hold = Some(Arc::clone(&self.0.hold));
-        network.former_peers.clone_from(&self.0.config.former_peers);
-        network.is_main = self.is_main();
-        network.former_port = self.0.former_port;
         self.0.runtime.with_network(network)
     }
 
@@ -176,7 +162,7 @@ impl Part {
     /// Sets the address of a peer. A part calls this instead of `Tcp::set_peer`.
     ///
     /// An empty address stops dialing. Any other address is only a fallback for nodes that the host
-    /// does not know, because it may date from before a migration or a restore.
+    /// does not know, because it may date from before a restore.
     pub fn set_peer(&self, tcp: &Tcp, node: NodeId, address: &str) {
         let mut dialed = self.0.dialed.lock();
         dialed.tcp = Some(tcp.clone());
@@ -194,10 +180,57 @@ impl Part {
         if self.0.host.has_user_transport { Ok(()) } else { check_address(address) }
     }
 
-    /// Returns why the part is held. It then has no connections, and must acknowledge nothing.
+    /// Returns why the part must serve nothing: it is held, or its peers refuse the host.
     #[must_use]
     pub fn hold_reason(&self) -> Option<String> {
-        self.0.hold.reason()
+        self.0.hold.reason().or_else(|| self.refusal().map(str::to_owned))
+    }
+
+    /// Waits up to 10 s while the part is held, and then fails with the reason.
+    pub async fn wait_for_release(&self) -> Result<(), String> {
+        self.0.hold.wait(&self.0.runtime).await?;
+        self.refusal().map_or(Ok(()), |reason| Err(reason.to_owned()))
+    }
+
+    /// Returns whether the part serves local requests although it is held.
+    pub(crate) fn serves_while_held(&self) -> bool {
+        self.0.kind.is_local_first && self.0.hold.cause() == Some(Cause::New)
+    }
+
+    /// Returns an explanation if most hosts belong to another cluster than this one.
+    pub(crate) fn refusal(&self) -> Option<&'static str> {
+        self.0.host.is_refused.load(Ordering::Relaxed).then_some(REFUSED)
+    }
+
+    /// Returns whether the cluster has had this part before, although this directory is empty.
+    pub(crate) fn has_lost_data(&self) -> bool {
+        let PartState { has_existed, has_data, recovery, .. } = *self.0;
+        has_existed && !has_data && recovery != Some(Recovery::BeginsAnew)
+    }
+
+    /// Returns whether the directory had data when the part was opened.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        self.0.has_data
+    }
+
+    /// Returns the settings of the host.
+    pub(crate) fn host_config(&self) -> &Config {
+        &self.0.host.config
+    }
+
+    /// Returns the address at which clients reach the host, if it has a port.
+    pub(crate) fn client_address(&self) -> Option<SocketAddr> {
+        self.0.host.client_address.or(self.0.host.address)
+    }
+
+    pub(crate) fn http_address(&self) -> Option<SocketAddr> {
+        self.0.host.http_address
+    }
+
+    /// Returns the problems of the host itself, which every handle reports too.
+    pub(crate) fn host_warnings(&self) -> Vec<String> {
+        self.0.host.warnings.lock().values().cloned().collect()
     }
 
     /// Returns whether the part stays held, because this node is not among its fixed members.
@@ -206,15 +239,27 @@ impl Part {
         self.0.hold.is_outsider()
     }
 
-    /// Waits up to 10 s while the part is held, and then fails with the reason.
-    pub async fn wait_for_release(&self) -> Result<(), String> {
-        self.0.hold.wait(&self.0.runtime).await
+    /// Returns the peers that the part has set, with the addresses that it has for them.
+    pub(crate) fn dialed_addresses(&self) -> BTreeMap<NodeId, String> {
+        self.0.dialed.lock().addresses.clone()
     }
 
-    /// Returns whether this is the main part, whose addresses the host does not check.
-    #[must_use]
-    pub fn is_main(&self) -> bool {
-        self.0.host.config.is_main_part(self.name())
+    /// Returns why the host `node` has not answered this host, if it has not.
+    pub(crate) fn why_unreachable(&self, node: NodeId) -> Option<String> {
+        self.shared()?.surveyor.unreachable().remove(&node)
+    }
+
+    /// Returns the identity of the host `node`, if it belongs to another cluster.
+    pub(crate) fn foreign_identity(&self, node: NodeId) -> Option<u64> {
+        self.shared()?.surveyor.foreign_identity(node)
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakPart {
+        WeakPart(Arc::downgrade(&self.0))
+    }
+
+    pub(super) fn shared(&self) -> Option<Arc<Shared>> {
+        self.0.host.host.get()?.upgrade()
     }
 
     /// Returns whether `node` is among the peers that the part has set.
@@ -224,7 +269,11 @@ impl Part {
 
     pub(super) fn release(&self) {
         self.0.hold.release();
-        // Every attempt to connect has failed during the hold, so skip the accumulated backoff.
+        self.reconnect();
+    }
+
+    /// Skips the backoff that has accumulated while no attempt to connect could succeed.
+    pub(super) fn reconnect(&self) {
         if let Some(tcp) = &self.0.dialed.lock().tcp {
             tcp.reconnect();
         }
@@ -243,7 +292,7 @@ impl Part {
         let PartState { name, kind, members, .. } = &*self.0;
         PartFile {
             name: name.clone(),
-            kind: kind.name.to_owned(),
+            kind: kind.name.to_string(),
             members: members.clone(),
             is_held: false,
         }
@@ -256,25 +305,26 @@ impl Part {
 
     /// Returns the input for the decision whether to release this part.
     pub(super) fn candidate(&self) -> Candidate<'_> {
-        let PartState { name, kind, members, peers, .. } = &*self.0;
-        let peers = peers.keys().copied().collect();
-        Candidate { name, kind: *kind, members, peers, is_restored: self.is_restore_unconfirmed() }
+        let PartState { name, kind, members, peers, has_data, recovery, .. } = &*self.0;
+        Candidate {
+            name,
+            kind,
+            members,
+            peers: peers.keys().copied().collect(),
+            is_restored: self.is_restore_unconfirmed(),
+            has_data: *has_data,
+            may_begin_anew: *recovery == Some(Recovery::BeginsAnew),
+        }
     }
 
     /// Returns all known addresses of `node`, as the comma-separated list that `Tcp` takes.
     fn addresses_to_dial(&self, node: NodeId, own: &str) -> String {
-        let mut addresses = self.0.host.addresses_of(node);
-        addresses.extend(self.0.config.former_peers.get(&node).cloned());
-
-        // A main part learns of a new address before its host does.
-        if self.is_main() && !addresses.iter().any(|address| address == own) {
-            addresses.insert(0, own.to_owned());
-        }
+        let addresses = self.0.host.addresses_of(node);
         if addresses.is_empty() { own.to_owned() } else { addresses.join(",") }
     }
 
     fn network(&self, channel: Channel) -> ChannelNetwork {
-        ChannelNetwork::of_host(&self.0.host, Preamble { channel, part: self.0.name.clone() })
+        ChannelNetwork::of_host(&self.0.host, Route { channel, part: self.0.name.clone() })
     }
 }
 
@@ -290,8 +340,18 @@ impl Eq for Part {}
 impl UnwindSafe for Part {}
 impl RefUnwindSafe for Part {}
 
+impl WeakPart {
+    pub(crate) fn upgrade(&self) -> Option<Part> {
+        self.0.upgrade().map(Part)
+    }
+}
+
 impl fmt::Debug for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Part").field(&self.0.name).finish()
     }
 }
+
+pub(crate) const REFUSED: &str = "most hosts belong to another cluster than this data directory: \
+                                  correct the addresses, or start on the right directory or an \
+                                  empty one";

@@ -1,7 +1,8 @@
 //! The preamble: the first bytes of a connection, which tell the host which part it is for.
 //!
 //! ```text
-//! dialer     "QRTH" | u8 version = 1 | u8 channel | u8 length, at most 32 | name of the part
+//! dialer     "QRTH" | u8 version = 2 | u8 channel | u8 length, at most 32 | name of the part
+//!            | u64 identity of the cluster between peers, and otherwise 0
 //! listener   "QRTH" | u8 answer
 //! ```
 //!
@@ -16,9 +17,15 @@ use std::io;
 use futures::{AsyncRead, AsyncReadExt as _};
 use quorate_transport::directory::StartError;
 
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Preamble {
+    pub(super) route: Route,
+    pub(super) identity: u64,
+}
+
 /// The destination of a connection.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) struct Preamble {
+pub(super) struct Route {
     pub(super) channel: Channel,
     /// Empty for `Channel::Admin`.
     pub(super) part: String,
@@ -39,11 +46,16 @@ pub(super) enum Answer {
     /// The part is held, or its backlog of connections is full.
     NotReady = 2,
     Unreadable = 3,
+    OtherCluster = 4,
+    /// The port is only for clients.
+    NoPeers = 5,
+}
+
+impl Route {
+    pub(super) const ADMIN: Self = Self { channel: Channel::Admin, part: String::new() };
 }
 
 impl Preamble {
-    pub(super) const ADMIN: Self = Self { channel: Channel::Admin, part: String::new() };
-
     /// Reads a preamble, and no byte beyond it. Returns `None` if it is invalid or the read fails.
     pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Option<Self> {
         let mut head = [0; 7];
@@ -58,12 +70,18 @@ impl Preamble {
         let mut buffer = [0; NAME_BYTES_MAX];
         let name = buffer.get_mut(..usize::from(length))?;
         stream.read_exact(name).await.ok()?;
-        Some(Self { channel, part: str::from_utf8(name).ok()?.to_owned() })
+        let route = Route { channel, part: str::from_utf8(name).ok()?.to_owned() };
+
+        let mut identity = [0; 8];
+        stream.read_exact(&mut identity).await.ok()?;
+        Some(Self { route, identity: u64::from_le_bytes(identity) })
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let length = u8::try_from(self.part.len()).expect("the name was checked");
-        [&MAGIC[..], &[VERSION, self.channel as u8, length], self.part.as_bytes()].concat()
+        let Route { channel, part } = &self.route;
+        let length = u8::try_from(part.len()).expect("the name was checked");
+        let head = [VERSION, *channel as u8, length];
+        [&MAGIC[..], &head, part.as_bytes(), &self.identity.to_le_bytes()].concat()
     }
 
     pub(super) fn hash(&self) -> u64 {
@@ -82,14 +100,18 @@ impl Preamble {
         })?;
 
         let answer_is = |answer: Answer| bytes == answer.encode();
-        let part = &self.part;
+        let Route { channel, part } = &self.route;
         let reason = if answer_is(Answer::Accepted) {
             return Ok(());
-        } else if answer_is(Answer::NoSuchPart) && self.channel == Channel::Clients {
+        } else if answer_is(Answer::OtherCluster) {
+            "the host belongs to another cluster".to_owned()
+        } else if answer_is(Answer::NoPeers) {
+            "this port is for clients".to_owned()
+        } else if answer_is(Answer::NoSuchPart) && *channel == Channel::Clients {
             format!("the host runs no part `{part}` that serves clients")
-        } else if answer_is(Answer::NoSuchPart) && self.channel == Channel::Peers {
+        } else if answer_is(Answer::NoSuchPart) && *channel == Channel::Peers {
             format!("the host does not run the part `{part}`")
-        } else if answer_is(Answer::NotReady) && self.channel != Channel::Admin {
+        } else if answer_is(Answer::NotReady) && *channel != Channel::Admin {
             format!("the host has not started the part `{part}` yet: see its status")
         } else if answer_is(Answer::NoSuchPart) || answer_is(Answer::NotReady) {
             "the host is starting or stopping".to_owned()
@@ -135,9 +157,8 @@ pub(super) const NAME_RULE: &str =
 
 const NAME_BYTES_MAX: usize = 32;
 
-/// A standalone node reads these bytes as an oversized frame length, and disconnects at once.
-pub(super) const MAGIC: [u8; 4] = *b"QRTH";
-const VERSION: u8 = 1;
+const MAGIC: [u8; 4] = *b"QRTH";
+const VERSION: u8 = 2;
 
 const FNV_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use quorate_core::Runtime as _;
 
-use super::bootstrap::{Decision, View};
+use super::bootstrap::{Cause, Decision, View};
 use super::catalog::{Catalog, key_of};
 use super::{MemberChange, Part, Shared};
 
@@ -18,11 +18,17 @@ impl Shared {
     /// Merges the peers' catalogs into this host's, and releases the parts that may start. A
     /// failure becomes a warning, and is retried after the next survey.
     pub(super) async fn reconcile(self: &Arc<Self>) {
+        self.check_refusals();
+
         let host = Arc::clone(self);
         let written = self.write_exclusively(async move {
             // Continue after an error, so that one full disk does not block the other parts.
-            let merged = host.view().merged_catalog(host.context.runtime.random());
-            let mut outcome = host.save_catalog(merged).await;
+            let new_identity = host.context.runtime.random().max(1);
+            let mut outcome =
+                match host.view().next_catalog(new_identity, &host.context.configured_hosts()) {
+                    Some(catalog) => host.save_catalog(catalog).await,
+                    None => Ok(()),
+                };
 
             let view = host.view();
             for attached in &host.attached() {
@@ -35,7 +41,7 @@ impl Shared {
             // look as if it had lost its data, and would be held forever.
             let mut catalog = view.own.catalog;
             for part in host.active_parts() {
-                let key = key_of(part.name(), part.0.kind, part.node());
+                let key = key_of(part.name(), &part.0.kind, part.node());
                 catalog.parts.insert(key, part.members().clone());
             }
             outcome.and(host.save_catalog(catalog).await)
@@ -55,7 +61,7 @@ impl Shared {
             entry.version = entry.version.saturating_add(1);
             entry.is_removed = matches!(change, MemberChange::Remove { .. });
             if let MemberChange::Add { address, .. } = change {
-                entry.address = address;
+                entry.address = address.split_whitespace().collect();
             }
         });
         edited.await
@@ -72,19 +78,6 @@ impl Shared {
             host.save_catalog(catalog).await
         });
         written.await
-    }
-
-    /// Takes the identity of the main part. It needs no write, so a full disk does not keep the
-    /// host from taking backups.
-    pub(super) async fn set_identity(&self, identity: Option<u64>) {
-        // A save that is under way would bring the previous identity back.
-        let Some(lock) = self.context.runtime.within(WRITE_WITHIN, self.write_lock.lock()).await
-        else {
-            return;
-        };
-        self.context.catalog.lock().identity = identity;
-        drop(lock);
-        self.surveyor.announce();
     }
 
     /// Waits for the last write of a host that is stopping.
@@ -120,13 +113,12 @@ impl Shared {
 
     /// Releases a held part, or records why it has to stay held.
     async fn release_if_allowed(&self, part: &Part, view: &View) -> io::Result<()> {
-        let (reason, is_outsider) = match view.decide(&part.candidate()) {
+        let (cause, reason) = match view.decide(&part.candidate()) {
             Decision::Release => {
                 // The release must be durable before the part can acknowledge anything.
                 part.save_as_active().await.inspect_err(|error| {
                     let reason = format!("its directory cannot be written: {error}");
-                    let is_outsider = false;
-                    part.0.hold.explain(&reason, is_outsider);
+                    part.0.hold.explain(&reason, Cause::Data);
                 })?;
                 part.remove_pending_member(part.node()).await?;
 
@@ -136,11 +128,10 @@ impl Shared {
                 tracing::info!(node = part.node().0, part = part.name(), "part released");
                 return Ok(());
             }
-            Decision::Wait(reason) => (reason, false),
-            Decision::Outsider(reason) => (reason, true),
+            Decision::Hold(cause, reason) => (cause, reason),
         };
 
-        let is_new = part.0.hold.explain(&reason, is_outsider);
+        let is_new = part.0.hold.explain(&reason, cause);
         if is_new {
             #[cfg(feature = "tracing")]
             tracing::warn!(node = part.node().0, part = part.name(), reason, "part held");
@@ -151,10 +142,12 @@ impl Shared {
     /// Saves `catalog`, and only then publishes it in memory. The caller must hold `write_lock`.
     async fn save_catalog(&self, catalog: Catalog) -> io::Result<()> {
         let former = self.context.catalog.lock().clone();
-        if former == catalog {
+        // Until the host is established, release 0.1 must be able to open its directory again.
+        if former == catalog || catalog.identity.is_none() {
             return Ok(());
         }
 
+        let has_joined = former.identity.is_none();
         let has_new_hosts = former.hosts != catalog.hosts;
         // Ignore the claims here. They change with every write of their part, so announcing them
         // would keep the hosts surveying each other without a pause.
@@ -163,13 +156,18 @@ impl Shared {
         let context = Arc::clone(&self.context);
         let save = move || -> io::Result<()> {
             catalog.save(&context.disks.of_host().map_err(io::Error::other)?)?;
-            *context.catalog.lock() = catalog;
+            context.set_catalog(catalog);
             Ok(())
         };
         self.context.runtime.blocking(save).await??;
 
-        if has_new_hosts {
+        if has_joined || has_new_hosts {
             self.report_new_hosts();
+        }
+        if has_joined {
+            for attached in self.attached() {
+                attached.part.reconnect();
+            }
         }
         if has_news {
             self.surveyor.announce();

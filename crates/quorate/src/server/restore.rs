@@ -10,7 +10,7 @@
 //! NAME/REGROW          the members that this node has yet to add, such as `2,3`; includes
 //!                      the node itself until the other hosts have confirmed the restore
 //! NAME/RECOVERING      empty; a part without peers has yet to store that its data may be old
-//! host.recover         lines with a part name (`*` for all), then `survivor` or `loss`
+//! host.recover         lines with a part name (`*` for all), then `survivor`, `loss` or `anew`
 //! ```
 
 mod resume;
@@ -28,12 +28,12 @@ use super::admin::Selection;
 use super::backup::{Block, BlockReader, Form, Section};
 use super::bootstrap::list;
 use super::catalog::members_text;
-use super::context::Disks;
+use super::disks::Disks;
 use super::opening::has_data;
 use super::part_file::PartFile;
 use super::preamble::check_part_name;
 use super::root::HostDirectory;
-use crate::server::{AdminError, BackupInfo, HostBuilder, HostConfig};
+use crate::server::{AdminError, BackupInfo, Config, HostBuilder};
 
 pub use self::resume::Recovery;
 pub(super) use self::resume::{Recoveries, import_restored, mark_recovery, read_pending_members};
@@ -76,7 +76,11 @@ impl HostBuilder {
 
         // Save the catalog first. If the restore is interrupted, it keeps the parts from
         // bootstrapping as new, empty ones.
+        root.catalog.identity = root.catalog.identity.or_else(|| root.old_data?.identity);
         root.catalog.merge(&outline.catalog);
+        if let Some(identity) = root.catalog.identity {
+            root.catalog.found(identity, &config.peers);
+        }
         let time = outline.info.time.duration_since(UNIX_EPOCH).unwrap_or_default();
         let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         for name in outline.info.parts.keys() {
@@ -109,8 +113,9 @@ impl HostBuilder {
     /// If most disks are lost, stop all hosts, and keep only the directory of the `survivor`. Call
     /// this for each host, start them, and [add](crate::Host::add) the empty ones.
     ///
-    /// Without a `survivor`, this host only accepts the loss of data that no peer has a copy of,
-    /// such as that of a `Participant`. The other hosts can keep running.
+    /// Without a `survivor`, this host only accepts that the parts have lost data: their logs may
+    /// be corrupt, old copies, or empty. The other hosts can keep running. A part that is empty at
+    /// all hosts begins anew.
     ///
     /// # Errors
     ///
@@ -138,7 +143,11 @@ impl HostBuilder {
 
         // Append, so that earlier commands for other parts still apply.
         let directory = DataDir::new(disks.of_host()?.open()?);
-        let role = if is_survivor { SURVIVOR } else { "loss" };
+        let role = match survivor {
+            _ if is_survivor => SURVIVOR,
+            Some(_) => "loss",
+            None => ANEW,
+        };
         let mut text = directory.read(RECOVER)?.unwrap_or_default();
         for name in if parts.is_empty() { &[ALL_PARTS] } else { parts } {
             text.extend_from_slice(format!("{name} {role}\n").as_bytes());
@@ -146,21 +155,17 @@ impl HostBuilder {
         Ok(directory.replace(RECOVER, &text)?)
     }
 
-    fn into_disks(self) -> Result<(HostConfig, Disks), StartError> {
+    pub(super) fn into_disks(self) -> Result<(Config, Disks), StartError> {
         self.config.check()?;
         let runtime =
             self.runtime.map_or_else(background_runtime, Ok).map_err(StartError::Thread)?;
-        let disks = Disks::new(&self.config, &runtime, self.open_disk);
+        let disks = Disks::locate(&self.config, &runtime, self.open_disk)?;
         Ok((self.config, disks))
     }
 }
 
 /// Fails if the section belongs to an unknown host, or if restoring it would overwrite data.
-fn check_restorable(
-    section: &Section,
-    config: &HostConfig,
-    place: &Place,
-) -> Result<(), AdminError> {
+fn check_restorable(section: &Section, config: &Config, place: &Place) -> Result<(), AdminError> {
     let name = &section.file.name;
     if section.form == Form::Logs && !config.peers.contains_key(&section.node) {
         return Err(AdminError::failed(format!(
@@ -187,7 +192,7 @@ pub(super) fn is_restoring(place: &Place) -> io::Result<bool> {
 
 /// Returns whether this host restores `section`. A replicated state goes only to the member with
 /// the lowest id, which then transfers it to the others.
-fn is_for_this_host(section: &Section, config: &HostConfig) -> bool {
+fn is_for_this_host(section: &Section, config: &Config) -> bool {
     match section.form {
         Form::Logs => section.node == config.node,
         Form::State => new_members(section, config).first() == Some(&config.node),
@@ -195,17 +200,17 @@ fn is_for_this_host(section: &Section, config: &HostConfig) -> bool {
 }
 
 /// Returns the members of a restored state: the previous members that are still hosts, or all hosts
-/// if there are none. A main part always gets all hosts.
-fn new_members(section: &Section, config: &HostConfig) -> BTreeSet<NodeId> {
+/// if there are none.
+fn new_members(section: &Section, config: &Config) -> BTreeSet<NodeId> {
     let hosts: BTreeSet<NodeId> = config.peers.keys().copied().collect();
     let remaining = &section.members & &hosts;
-    if remaining.is_empty() || config.is_main_part(&section.file.name) { hosts } else { remaining }
+    if remaining.is_empty() { hosts } else { remaining }
 }
 
 /// Copies the data of a section into the directory of its part. Returns the first block after it.
 fn copy_section(
     section: Section,
-    config: &HostConfig,
+    config: &Config,
     blocks: &mut BlockReader<impl Read>,
     directory: &DataDir,
 ) -> Result<Block, AdminError> {
@@ -267,3 +272,4 @@ const RECOVERING: &str = "RECOVERING";
 const RECOVER: &str = "host.recover";
 pub(super) const ALL_PARTS: &str = "*";
 const SURVIVOR: &str = "survivor";
+const ANEW: &str = "anew";

@@ -9,21 +9,25 @@ use quorate_wal::disk::DirectoryLock;
 
 use super::catalog::Catalog;
 use super::config::invalid;
-use super::context::{Disks, failed};
+use super::context::failed;
+use super::disks::Disks;
+use super::founding::OldData;
 use super::part_file::PartFile;
-use crate::server::HostConfig;
+use crate::server::Config;
 
 pub(super) struct HostDirectory {
     pub(super) lock: DirectoryLock,
     pub(super) files: DataDir,
+    /// Has no identity if the host is not established.
     pub(super) catalog: Catalog,
-    /// The parts in the catalog that have a directory here, with their kinds.
+    pub(super) old_data: Option<OldData>,
+    /// The parts that have a directory here, with their kinds.
     pub(super) stored_parts: BTreeMap<String, String>,
 }
 
 impl HostDirectory {
     /// Locks the directory, and makes this host its owner if it has none. Blocks.
-    pub(super) fn open(config: &HostConfig, disks: &Disks) -> Result<Self, StartError> {
+    pub(super) fn open(config: &Config, disks: &Disks) -> Result<Self, StartError> {
         let place = disks.of_host()?;
         let owner = format!("{} host {}", config.node, config.cluster);
         let files = DataDir::create(&place).map_err(failed(&place))?;
@@ -39,10 +43,21 @@ impl HostDirectory {
             files.replace(HOST_OWNER, format!("{owner}\n").as_bytes()).map_err(failed(&place))?;
         }
 
-        let catalog = Catalog::read(&files).map_err(failed(&place))?;
+        let mut catalog = Catalog::read(&files).map_err(failed(&place))?;
         let stored = catalog.names_at(config.node).filter(|name| disks.has_part(name));
-        let stored_parts = stored.map(|name| (name.to_owned(), kind_of(disks, name))).collect();
-        Ok(Self { lock, files, catalog, stored_parts })
+        let stored_parts: BTreeMap<String, String> = stored
+            .chain(disks.standalone_parts())
+            .map(|name| (name.to_owned(), kind_of(disks, name)))
+            .collect();
+
+        let mut old_data = None;
+        if catalog.is_version_1 || catalog.identity.is_none() {
+            let identity = catalog.identity.take();
+            if identity.is_some() || !stored_parts.is_empty() {
+                old_data = Some(OldData { identity, members: BTreeMap::new() });
+            }
+        }
+        Ok(Self { lock, files, catalog, old_data, stored_parts })
     }
 }
 
@@ -71,11 +86,7 @@ fn is_owned(files: &DataDir, place: &Place, owner: &str) -> Result<bool, StartEr
         None if files.contents().map_err(failed(place))? == Contents::NoLog => Ok(false),
         // The directory has a log or an owner, but is not that of a host.
         _ => {
-            let reason = format!(
-                "{} has the data of a single handle: give the host a directory of its own, and \
-                 name this one as `data` in the table of its part",
-                path.display()
-            );
+            let reason = format!("{} has other data: give the host its own", path.display());
             Err(invalid("data", reason))
         }
     }

@@ -4,7 +4,7 @@
 //! it, answers, and queues the stream for that part's listener. Callers are not authenticated yet
 //! at this point, so their number and their time are limited.
 //!
-//! On a host with a main part, connections without a preamble belong to the peers of that part.
+//! A peer reaches a part only if its preamble has the identity of this host's cluster.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,18 +21,18 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{self, OwnedPermit};
 
 use super::bootstrap::Hold;
-use super::preamble::{Answer, Channel, MAGIC, Preamble};
+use super::preamble::{Answer, Channel, Preamble, Route};
 
 pub(super) struct Router {
     runtime: AnyRuntime,
-    /// The route of the connections without a preamble.
-    default_route: Option<Preamble>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    routes: BTreeMap<Preamble, Route>,
+    routes: BTreeMap<Route, Destination>,
+    /// `None` until the host belongs to a cluster.
+    identity: Option<u64>,
     /// The connections that have sent no preamble yet, by their order of arrival.
     unrouted: BTreeMap<u64, AbortHandle>,
     /// The number of connections so far, which provides the keys of `unrouted`.
@@ -40,35 +40,49 @@ struct State {
     refused: u64,
 }
 
-struct Route {
+/// The callers that a port or a tunnel admits.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Callers {
+    All,
+    NoPeers,
+}
+
+struct Destination {
     backlog: mpsc::Sender<Incoming>,
     hold: Option<Arc<Hold>>,
 }
 
 type Incoming = (AnyStream, SocketAddr);
 
-/// The connections for one preamble. Dropping it closes the route.
+/// The connections for one route. Dropping it closes the route.
 pub(super) struct RouteListener(futures::lock::Mutex<mpsc::Receiver<Incoming>>);
 
 impl Router {
-    pub(super) fn new(runtime: AnyRuntime, main_part: Option<String>) -> Self {
-        let default_route = main_part.map(|part| Preamble { channel: Channel::Peers, part });
-        Self { runtime, default_route, state: Mutex::default() }
+    pub(super) fn new(runtime: AnyRuntime) -> Self {
+        Self { runtime, state: Mutex::default() }
+    }
+
+    pub(super) fn set_identity(&self, identity: Option<u64>) {
+        self.state.lock().identity = identity;
     }
 
     /// Registers a route, replacing any from an earlier run of the part. The route refuses
     /// connections until `hold` is released.
-    pub(super) fn listen(&self, preamble: Preamble, hold: Option<Arc<Hold>>) -> RouteListener {
+    pub(super) fn listen(&self, route: Route, hold: Option<Arc<Hold>>) -> RouteListener {
         let (backlog, incoming) = mpsc::channel(BACKLOG);
-        self.state.lock().routes.insert(preamble, Route { backlog, hold });
+        self.state.lock().routes.insert(route, Destination { backlog, hold });
         RouteListener(incoming.into())
     }
 
     /// Routes the connections of a port. Never ends.
-    pub(super) async fn keep_accepting(self: Arc<Self>, listener: Box<dyn AnyListener>) {
+    pub(super) async fn keep_accepting(
+        self: Arc<Self>,
+        listener: Box<dyn AnyListener>,
+        callers: Callers,
+    ) {
         loop {
             match self.runtime.accept(&listener).await {
-                Ok((stream, from)) => self.admit(async { Some(stream) }, from),
+                Ok((stream, from)) => self.admit(async { Some(stream) }, from, callers),
                 // The process may have no free file descriptor.
                 Err(_) => self.runtime.sleep(ACCEPT_PAUSE).await,
             }
@@ -81,6 +95,7 @@ impl Router {
         self: &Arc<Self>,
         stream: impl Future<Output = Option<AnyStream>> + Send + 'static,
         from: SocketAddr,
+        callers: Callers,
     ) {
         let (abort, registration) = AbortHandle::new_pair();
         let mut state = self.state.lock();
@@ -99,7 +114,8 @@ impl Router {
         let router = Arc::clone(self);
         self.runtime.spawn(async move {
             let mut is_answered = false;
-            let routing = async { router.route(stream.await?, from, &mut is_answered).await };
+            let routing =
+                async { router.route(stream.await?, from, callers, &mut is_answered).await };
             let routing = router.runtime.within(PREAMBLE_WITHIN, routing);
             _ = Abortable::new(routing, registration).await;
 
@@ -126,21 +142,14 @@ impl Router {
         &self,
         mut stream: AnyStream,
         from: SocketAddr,
+        callers: Callers,
         is_answered: &mut bool,
     ) -> Option<Answer> {
-        if let Some(route) = &self.default_route
-            && stream.peek().await.ok()? != MAGIC
-        {
-            // This caller expects no answer, and dials again if the part does not run yet.
-            stream.is_on_shared_port = true;
-            self.reserve(route).ok()?.send((stream, from));
-            *is_answered = true;
-            return Some(Answer::Accepted);
-        }
-
         let preamble = Preamble::read(&mut stream).await;
         stream.route_hash = preamble.as_ref().map_or(0, Preamble::hash);
-        let slot = preamble.ok_or(Answer::Unreadable).and_then(|preamble| self.reserve(&preamble));
+        let slot = preamble
+            .ok_or(Answer::Unreadable)
+            .and_then(|preamble| self.reserve(&preamble, callers));
 
         let answer = match &slot {
             Ok(_) => Answer::Accepted,
@@ -162,9 +171,22 @@ impl Router {
     }
 
     /// Reserves a slot in the backlog of a route, or returns the refusal to send.
-    fn reserve(&self, preamble: &Preamble) -> Result<OwnedPermit<Incoming>, Answer> {
+    fn reserve(
+        &self,
+        preamble: &Preamble,
+        callers: Callers,
+    ) -> Result<OwnedPermit<Incoming>, Answer> {
         let state = self.state.lock();
-        let route = state.routes.get(preamble).ok_or(Answer::NoSuchPart)?;
+        if preamble.route.channel == Channel::Peers {
+            if callers == Callers::NoPeers {
+                return Err(Answer::NoPeers);
+            }
+            if state.identity.ok_or(Answer::NotReady)? != preamble.identity {
+                return Err(Answer::OtherCluster);
+            }
+        }
+
+        let route = state.routes.get(&preamble.route).ok_or(Answer::NoSuchPart)?;
         if route.hold.as_ref().is_some_and(|hold| hold.is_held()) {
             return Err(Answer::NotReady);
         }
@@ -188,7 +210,7 @@ impl AnyListener for RouteListener {
 }
 
 /// A placeholder for the address of a host without a port.
-pub(super) const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+pub(crate) const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// The timeout for a preamble and its answer. It matches that of each step of a handshake.
 pub(super) const PREAMBLE_WITHIN: Duration = Duration::from_secs(10);

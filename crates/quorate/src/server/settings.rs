@@ -1,4 +1,4 @@
-//! Reads settings from TOML and the environment, for hosts, nodes and clients.
+//! Reads settings from TOML and the environment, for hosts and clients.
 
 #[cfg(feature = "toml")]
 mod file;
@@ -6,6 +6,8 @@ mod reader;
 #[cfg(feature = "tls")]
 mod tls;
 mod value;
+#[cfg(feature = "toml")]
+mod variables;
 
 pub(crate) use quorate_transport::directory::ConfigError;
 pub use reader::Reader;

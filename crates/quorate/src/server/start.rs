@@ -1,12 +1,13 @@
 //! Starts a host, and runs its background task until it shuts down.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use futures::channel::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use futures::channel::mpsc::{self, UnboundedReceiver};
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, join_all, select};
 use futures::stream::FuturesUnordered;
@@ -19,65 +20,73 @@ use quorate_transport::tcp::loopback_warning;
 use quorate_wal::data_dir::DataDir;
 
 use super::backup::Sessions;
+use super::builder::{AddTransport, OpenDisk};
 use super::config::invalid;
-use super::context::{Context, Disks, failed};
+use super::context::{Context, failed};
+use super::disks::Disks;
+use super::dropped::{register, wait_for_dropped_hosts};
 use super::restore::Recoveries;
 use super::root::HostDirectory;
-use super::router::{NO_ADDRESS, Router};
+use super::router::{Callers, NO_ADDRESS, Router};
 use super::survey::Surveyor;
-use super::{Ended, Host, HostBuilder, HostConfig, Registry, Shared, admin};
+use super::{Config, Host, HostBuilder, Registry, Shared, admin};
 use crate::server::security::Security;
 
 /// The background work of a host, such as accepting connections. It runs until the parts have
 /// stopped.
 type Services = FuturesUnordered<BoxFuture<'static, ()>>;
 
+/// The open ports of a host.
+struct Network {
+    security: Security,
+    router: Arc<Router>,
+    peer_runtime: AnyRuntime,
+    address: Option<SocketAddr>,
+    client_address: Option<SocketAddr>,
+    /// Moves the frames of a custom transport to and from byte streams.
+    pump: Option<BoxFuture<'static, ()>>,
+}
+
 /// Starts a host. The future is boxed so that it is compiled here, and not in every calling crate.
 pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, StartError>> {
     Box::pin(async {
+        let HostBuilder { config, runtime, transport, open_disk, disk_upkeep } = builder;
+        config.check()?;
+        let runtime = runtime.map_or_else(background_runtime, Ok).map_err(StartError::Thread)?;
+        wait_for_dropped_hosts(&config, &runtime).await;
+
         // Open the ports first, so that a failure to bind leaves the disk untouched.
-        let (context, services) = open_network(builder).await?;
-        let runtime = context.runtime.clone();
+        let mut services = Services::new();
+        let mut network = open_network(&config, &runtime, transport, &mut services).await?;
         #[cfg(feature = "http")]
-        let http_port = super::monitoring::listen(&context).await?;
+        let http_port = open_http_port(&config, &runtime).await?;
 
-        let task_context = Arc::clone(&context);
-        let root = runtime.blocking(move || open_root(&task_context)).await;
-        let (root, recoveries) = root.map_err(StartError::Thread)??;
-        let HostDirectory { lock, mut catalog, stored_parts, .. } = root;
-        let has_main_part = context.config.main_part.is_some();
-        if has_main_part {
-            // A restore or a recovery may have given the part another identity since the last run.
-            catalog.identity = None;
+        // Lock the directory, and read the catalog.
+        let own_config = config.clone();
+        let own_runtime = runtime.clone();
+        let opened = runtime.blocking(move || open_root(&own_config, &own_runtime, open_disk));
+        let (disks, root, recoveries) = opened.await.map_err(StartError::Thread)??;
+        let HostDirectory { lock, catalog, old_data, stored_parts, .. } = root;
+
+        let pump = network.pump.take();
+        let mut context = new_context(config, runtime.clone(), network, disks);
+        context.has_user_transport = pump.is_some();
+        #[cfg(feature = "http")]
+        {
+            context.http_address = http_port.as_ref().map(|port| port.address);
         }
+        context.set_catalog(catalog);
+        *context.old_data.lock() = old_data;
+        let shared = Shared::new(context, stored_parts, recoveries);
 
-        // A cluster that moves onto hosts keeps `bootstrap` until it drops its former addresses.
-        // A main part may keep it for good, as a standalone node keeps its `founders`.
-        let is_moving = context.config.parts.values().any(|part| !part.former_peers.is_empty());
-        if context.config.bootstrap && catalog.identity.is_some() && !is_moving {
-            context.set_warning("bootstrap", Some(BOOTSTRAP_LEFT_ON.to_owned()));
-        }
-        *context.catalog.lock() = catalog;
-
-        let surveyor = Surveyor::default();
-        let shared = Arc::new(Shared {
-            context,
-            registry: Mutex::new(Registry { stored: stored_parts, ..Registry::default() }),
-            surveyor,
-            admin: Mutex::default(),
-            sessions: Sessions::default(),
-            recoveries: Mutex::new(recoveries),
-            open_changes: AtomicUsize::new(0),
-            write_lock: Arc::default(),
-        });
-
+        // Answer other hosts, operators and probes, until the parts have stopped.
+        let context = &shared.context;
+        services.extend(disk_upkeep.map(|keep_up| keep_up(Arc::clone(context))));
+        services.extend(pump.map(|pump| run_transport(pump, Arc::clone(context)).boxed()));
         services.push(admin::serve(&shared).boxed());
         services.push(Arc::clone(&shared).keep_surveying().boxed());
-        services.push(Arc::clone(&shared).keep_following_main_part().boxed());
         #[cfg(feature = "http")]
-        if let Some(port) = http_port {
-            services.push(port.serve(shared.clone()));
-        }
+        services.extend(http_port.map(|port| port.serve(shared.clone())));
 
         let (alive, stop) = mpsc::unbounded();
         let (end, ended) = oneshot::channel();
@@ -86,33 +95,25 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
             drop(lock);
             drop(end);
         }));
+        let host =
+            Host { shared, alive: Arc::new(alive), ended: ended.shared(), is_private: false };
+        register(&host);
 
-        let host = Host { shared, alive: Arc::new(alive), ended: ended.shared() };
-        if !runtime.is_simulated() {
-            let alive = Arc::downgrade(&host.alive);
-            STARTED.lock().push(StartedHost { alive, ended: host.ended.clone() });
-        }
-
-        // A host with an empty directory first tries to copy the catalog from its peers.
-        if !has_main_part && host.shared.context.catalog.lock().identity.is_none() {
-            host.shared.first_survey().await;
-        }
+        // Join a cluster, or learn that the peers refuse this host, before any part is opened.
+        host.shared.first_survey().await;
         Ok(host)
     })
 }
 
-/// Checks the settings, loads the certificates, and opens the port or the user's transport.
-async fn open_network(builder: HostBuilder) -> Result<(Arc<Context>, Services), StartError> {
-    let HostBuilder { config, runtime, transport, open_disk, disk_upkeep } = builder;
-    config.check()?;
-    let has_user_transport = transport.is_some();
-    let runtime = runtime.map_or_else(background_runtime, Ok).map_err(StartError::Thread)?;
-    if !runtime.is_simulated() {
-        wait_for_dropped_hosts(&runtime).await;
-    }
-
-    let mut services = Services::new();
-    let security = load_security(&config)?;
+/// Loads the certificates, and opens the ports or the user's transport.
+#[expect(clippy::needless_pass_by_ref_mut, reason = "a shared reference would not be `Send`")]
+async fn open_network(
+    config: &Config,
+    runtime: &AnyRuntime,
+    transport: Option<AddTransport>,
+    services: &mut Services,
+) -> Result<Network, StartError> {
+    let security = load_security(config)?;
     services.push(security.clone().keep_reloading(runtime.clone()).boxed());
 
     // With a custom transport, `peers` has no real addresses, and only `listen` opens a port.
@@ -121,48 +122,95 @@ async fn open_network(builder: HostBuilder) -> Result<(Arc<Context>, Services), 
         config.check_addresses()?;
         listen_at = config.listen_address();
     }
-    let router = Arc::new(Router::new(runtime.clone(), config.main_part.clone()));
-    let mut address = None;
-    if let Some(listen_at) = listen_at {
-        let (listener, local) = listen(listen_at, &config, &runtime, &security).await?;
-        services.push(Arc::clone(&router).keep_accepting(listener).boxed());
-        address = Some(local);
-    }
 
-    // A custom transport needs a task, the pump, that moves its frames to and from byte streams.
-    let mut peer_runtime = runtime.clone();
-    let mut pump = None;
+    let router = Arc::new(Router::new(runtime.clone()));
+    let mut network = Network {
+        security,
+        router: Arc::clone(&router),
+        peer_runtime: runtime.clone(),
+        address: None,
+        client_address: None,
+        pump: None,
+    };
+    if let Some(address) = listen_at {
+        let (listener, local) = listen(address, config, runtime, &network.security).await?;
+        services.push(Arc::clone(&router).keep_accepting(listener, Callers::All).boxed());
+        network.address = Some(local);
+    }
+    if let Some(address) = &config.client_address {
+        let (listener, local) = listen(address, config, runtime, &network.security).await?;
+        services.push(Arc::clone(&router).keep_accepting(listener, Callers::NoPeers).boxed());
+        network.client_address = Some(local);
+    }
     if let Some(add_transport) = transport {
-        let (with_transport, frames) = add_transport(&runtime);
-        peer_runtime = with_transport;
-        pump = Some(frames);
+        let (peer_runtime, pump) = add_transport(runtime);
         let (listener, _) =
             peer_runtime.listen(NO_ADDRESS).expect("a new transport has no listener");
-        services.push(Arc::clone(&router).keep_accepting(listener).boxed());
+        services.push(router.keep_accepting(listener, Callers::All).boxed());
+        network.peer_runtime = peer_runtime;
+        network.pump = Some(pump);
     }
+    Ok(network)
+}
 
-    let context = Arc::new(Context {
-        disks: Disks::new(&config, &runtime, open_disk),
+#[cfg(feature = "http")]
+async fn open_http_port(
+    config: &Config,
+    runtime: &AnyRuntime,
+) -> Result<Option<super::HttpPort>, StartError> {
+    let Some(address) = &config.http_address else { return Ok(None) };
+    let port = super::HttpPort::open(runtime, address).await;
+    port.map(Some).map_err(|source| StartError::Listen { address: address.clone(), source })
+}
+
+fn new_context(config: Config, runtime: AnyRuntime, network: Network, disks: Disks) -> Context {
+    let Network { security, router, peer_runtime, address, client_address, .. } = network;
+    let context = Context {
         config,
         runtime,
         peer_runtime,
-        has_user_transport,
+        has_user_transport: false,
         address,
+        client_address,
+        http_address: None,
         security,
         router,
+        disks,
         catalog: Mutex::default(),
-        main_part_hosts: Mutex::default(),
+        old_data: Mutex::default(),
+        is_refused: AtomicBool::new(false),
+        host: OnceLock::new(),
         warnings: Mutex::default(),
-    });
-    services.extend(disk_upkeep.map(|keep_up| keep_up(Arc::clone(&context))));
-    services.extend(pump.map(|pump| run_transport(pump, Arc::clone(&context)).boxed()));
+    };
 
     let config = &context.config;
     context.set_warning("path", DataDir::path_warning(&config.data));
     if let (Some(address), None) = (address, &config.listen) {
         context.set_warning("listen", loopback_warning(config.node, &config.peers, address));
     }
-    Ok((context, services))
+    context
+}
+
+impl Shared {
+    fn new(
+        context: Context,
+        stored: BTreeMap<String, String>,
+        recoveries: Recoveries,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|shared| {
+            context.host.get_or_init(|| Weak::clone(shared));
+            Self {
+                context: Arc::new(context),
+                registry: Mutex::new(Registry { stored, ..Registry::default() }),
+                surveyor: Surveyor::default(),
+                admin: Mutex::default(),
+                sessions: Sessions::default(),
+                recoveries: Mutex::new(recoveries),
+                open_changes: AtomicUsize::new(0),
+                write_lock: Arc::default(),
+            }
+        })
+    }
 }
 
 async fn run_transport(pump: BoxFuture<'static, ()>, context: Arc<Context>) {
@@ -170,7 +218,7 @@ async fn run_transport(pump: BoxFuture<'static, ()>, context: Arc<Context>) {
     context.set_warning("transport", Some("the transport is closed: restart the host".to_owned()));
 }
 
-fn load_security(config: &HostConfig) -> Result<Security, StartError> {
+fn load_security(config: &Config) -> Result<Security, StartError> {
     #[cfg(feature = "tls")]
     if let Some(tls) = &config.tls {
         return Ok(Security::load(tls, &[&config.node.to_string(), "node"])?);
@@ -181,7 +229,7 @@ fn load_security(config: &HostConfig) -> Result<Security, StartError> {
 
 async fn listen(
     address: &str,
-    config: &HostConfig,
+    config: &Config,
     runtime: &AnyRuntime,
     security: &Security,
 ) -> Result<(Box<dyn AnyListener>, SocketAddr), StartError> {
@@ -196,7 +244,7 @@ async fn listen(
 
 /// Fails if anyone who reaches `entrance` could act as a peer.
 pub(super) fn check_protected(
-    config: &HostConfig,
+    config: &Config,
     security: &Security,
     entrance: &str,
 ) -> Result<(), StartError> {
@@ -211,10 +259,15 @@ pub(super) fn check_protected(
 }
 
 /// Locks the host's directory, and takes any pending recovery requests. Blocks on disk I/O.
-fn open_root(context: &Context) -> Result<(HostDirectory, Recoveries), StartError> {
-    let root = HostDirectory::open(&context.config, &context.disks)?;
+fn open_root(
+    config: &Config,
+    runtime: &AnyRuntime,
+    open_disk: Option<OpenDisk>,
+) -> Result<(Disks, HostDirectory, Recoveries), StartError> {
+    let disks = Disks::locate(config, runtime, open_disk)?;
+    let root = HostDirectory::open(config, &disks)?;
     let recoveries = Recoveries::take_from(&root.files).map_err(failed(&root.files.place()))?;
-    Ok((root, recoveries))
+    Ok((disks, root, recoveries))
 }
 
 /// Runs the services until `stop` is closed and the parts have stopped.
@@ -231,49 +284,45 @@ async fn run(shared: Arc<Shared>, services: Services, mut stop: UnboundedReceive
 
     let stop_parts = async {
         stop.next().await;
+        let has_left = finish_own_removal(&shared).await;
         shared.registry.lock().is_stopping = true;
         shared.sessions.close_all();
         let parts = shared.attached();
         let stops = join_all(parts.iter().map(|entry| entry.operations.stop()));
         shared.context.runtime.within(STOP_WITHIN, stops).await;
-        answer_open_changes(&shared).await;
+        if has_left || shared.open_changes.load(Ordering::Relaxed) > 0 {
+            answer_open_changes(&shared).await;
+        }
         shared.finish_writes().await;
         shared.surveyor.clear();
     };
     select(pin!(stop_parts), services.collect::<()>()).await;
 }
 
+/// Unlists this host if its cluster has removed a part, and returns whether it has. A program stops
+/// its host as soon as the part has ended, which may be before the removal is stored.
+async fn finish_own_removal(shared: &Shared) -> bool {
+    let removed = shared.attached().into_iter().find(|it| it.operations.was_removed());
+    let Some(removed) = removed else { return false };
+
+    let runtime = &shared.context.runtime;
+    let finishing = async {
+        while shared.open_changes.load(Ordering::Relaxed) > 0 {
+            runtime.sleep(POLL_INTERVAL).await;
+        }
+        removed.part.unlist_host(removed.part.node()).await;
+    };
+    runtime.within(ANSWER_WITHIN, finishing).await;
+    true
+}
+
 /// Lets the operator get an answer from a host that stops because it has just been removed.
 async fn answer_open_changes(shared: &Shared) {
-    if shared.open_changes.load(Ordering::Relaxed) == 0 {
-        return;
-    }
     let admin = shared.admin.lock().take();
     if let Some(admin) = admin {
         admin.close(ANSWER_WITHIN).await;
     }
 }
-
-/// Waits for the hosts of this process that were dropped, but are still shutting down. `Drop`
-/// cannot wait for that, and the new host may need the same port or directory.
-async fn wait_for_dropped_hosts(runtime: &AnyRuntime) {
-    let dropped: Vec<Ended> = {
-        let mut started = STARTED.lock();
-        started.retain(|host| host.ended.clone().now_or_never().is_none());
-        let dropped = started.iter().filter(|host| host.alive.strong_count() == 0);
-        dropped.map(|host| host.ended.clone()).collect()
-    };
-    runtime.within(DROP_WITHIN, join_all(dropped)).await;
-}
-
-struct StartedHost {
-    /// Has no strong references once every clone of the `Host` is dropped.
-    alive: Weak<UnboundedSender<()>>,
-    ended: Ended,
-}
-
-/// The hosts of this process that may still be running.
-static STARTED: Mutex<Vec<StartedHost>> = Mutex::new(Vec::new());
 
 /// How long the parts get to stop. It matches the default grace period of Kubernetes.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
@@ -281,8 +330,4 @@ const STOP_WITHIN: Duration = Duration::from_secs(30);
 /// Enough for the last steps of a removal, which may include an election.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// How long to wait for dropped hosts: enough for a leadership transfer and a few syncs.
-const DROP_WITHIN: Duration = Duration::from_secs(10);
-
-const BOOTSTRAP_LEFT_ON: &str = "`bootstrap` is for the first start: unset it, or a wrong `data` \
-                                 at all hosts would begin an empty cluster";
+const POLL_INTERVAL: Duration = Duration::from_millis(20);

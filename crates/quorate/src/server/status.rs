@@ -17,7 +17,7 @@ use super::{Attached, Shared};
 pub struct HostStatus {
     /// The id of this node.
     pub node: NodeId,
-    /// The random id of its cluster. `None` until the host has bootstrapped or joined one.
+    /// The random id of its cluster. `None` until the host has founded or joined one.
     pub identity: Option<u64>,
     /// The address of its port, if it has one.
     pub address: Option<SocketAddr>,
@@ -94,14 +94,17 @@ impl Shared {
         let with_address = |node| Some((node, context.addresses_of(node).into_iter().next()?));
         let refused_by_admin =
             self.admin.lock().as_ref().map_or(0, |server| server.stats().refused);
+        let mut unreachable = self.surveyor.unreachable();
+        let hosts = context.hosts();
+        unreachable.retain(|node, _| hosts.contains(node));
         let identity = context.catalog.lock().identity;
 
         HostStatus {
             node: context.config.node,
             identity,
             address: context.address,
-            hosts: context.hosts().into_iter().filter_map(with_address).collect(),
-            unreachable: self.surveyor.unreachable(),
+            hosts: hosts.into_iter().filter_map(with_address).collect(),
+            unreachable,
             warnings: self.warnings(&parts),
             refused: context.router.refused() + refused_by_admin,
             parts,
@@ -119,13 +122,6 @@ impl Shared {
         attached
             .retain(|entry| is_selected(entry.part.name()) && !opening.contains(entry.part.name()));
         let mut parts = join_all(attached.iter().map(Attached::status)).await;
-        for part in parts.iter_mut().filter(|part| part.is_live && !part.is_ready) {
-            if let Some(reason) = self.why_main_part_waits(&part.name) {
-                part.reason = Some(reason);
-                part.warnings.clear();
-                part.unreachable.clear();
-            }
-        }
 
         // A part that is still opening counts as live, or a supervisor would restart the process
         // during a long replay.
@@ -169,9 +165,6 @@ impl Shared {
         for name in context.config.parts.keys().filter(is_unopened) {
             warnings.push(format!("the settings name a part `{name}`, which is not open"));
         }
-        for (name, _) in context.config.parts.iter().filter(|(_, part)| part.bootstrap) {
-            warnings.push(format!("`bootstrap` under [parts.{name}] is for one start: unset it"));
-        }
         warnings
     }
 }
@@ -200,7 +193,7 @@ impl Attached {
 
     async fn status(&self) -> PartStatus {
         let Self { part, operations } = self;
-        let mut status = PartStatus::new(part.name(), part.0.kind.name);
+        let mut status = PartStatus::new(part.name(), &part.0.kind.name);
         status.members = part.members().clone();
         for node in part.0.pending_members.lock().iter().filter(|node| **node != part.node()) {
             status.warnings.push(format!("it was restored here, and {node} has no copy yet"));
@@ -268,7 +261,7 @@ fn write_problems(
 pub(super) const STOPPED: &str = "it was stopped, or removed from its cluster: restart the host, \
                                   after a removal on an empty directory";
 
-/// The timeout of the liveness check. It matches that of a standalone `Node`.
+/// The timeout of the liveness check.
 pub(super) const LIVE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The timeout of the readiness check. Both checks together must fit into the 10 s for which

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -16,7 +17,7 @@ use quorate_core::{NodeId, exponential_backoff};
 use quorate_transport::rpc;
 use tokio::sync::Notify;
 
-use super::admin::{self, Request};
+use super::admin::{self, Invitation, Request};
 use super::bootstrap::{Survey, View};
 use super::{Members, Part, Shared};
 
@@ -37,6 +38,10 @@ struct State {
     clients: BTreeMap<String, rpc::Client>,
     /// For each peer, the client through which it last answered with the right id and cluster.
     verified: BTreeMap<NodeId, rpc::Client>,
+    /// The identity of each peer whose last answer came from another cluster, or 0 if it has none.
+    foreign: BTreeMap<NodeId, u64>,
+    /// See `View::invitations`.
+    invitations: BTreeMap<NodeId, u64>,
 }
 
 impl Surveyor {
@@ -53,6 +58,10 @@ impl Surveyor {
     /// Closes all connections. Called when this host stops.
     pub(super) fn clear(&self) {
         *self.state.lock() = State::default();
+    }
+
+    pub(super) fn foreign_identity(&self, peer: NodeId) -> Option<u64> {
+        self.state.lock().foreign.get(&peer).copied().filter(|identity| *identity != 0)
     }
 
     pub(super) fn unreachable(&self) -> BTreeMap<NodeId, String> {
@@ -130,13 +139,17 @@ impl Shared {
         let catalog = self.context.catalog.lock().clone();
         let active = self.active_parts().iter().map(|part| part.active_file()).collect();
 
+        let old_data = self.context.old_data.lock().clone().filter(|_| catalog.identity.is_none());
+
         let config = &self.context.config;
         let parts = config.parts.iter();
         let planned = parts.filter_map(|(name, part)| Some((name.clone(), part.members.clone()?)));
         Survey {
             node: config.node,
             cluster: config.cluster.clone(),
-            may_bootstrap: config.bootstrap,
+            peers: config.peers.keys().copied().collect(),
+            founding: config.effective_founding(),
+            old_data,
             catalog,
             active,
             planned: planned.collect(),
@@ -156,9 +169,9 @@ impl Shared {
                 answers.insert(answer.node, answer);
             }
         }
-        let has_main_part = self.context.config.main_part.is_some();
+        let invitations = self.surveyor.state.lock().invitations.clone();
         let unused = self.registry.lock().unused();
-        View { own, hosts: self.context.hosts(), has_main_part, answers, unused }
+        View { own, hosts: self.context.hosts(), invitations, answers, unused }
     }
 
     /// Asks one peer. Returns whether the outcome differs from the last one.
@@ -207,7 +220,7 @@ impl Shared {
         let client = cached.unwrap_or_else(|| {
             admin::connect(&context.peer_runtime, address, context.security.peer_rpc_config())
         });
-        let request = Request::Survey { has_news };
+        let request = Request::Survey { has_news, invitation: self.invitation_for(peer) };
         let call = admin::call::<Survey>(&client, &request, Duration::MAX);
         let answer = context.runtime.within(ANSWER_WITHIN, call).await;
 
@@ -225,13 +238,21 @@ impl Shared {
             let found = survey.node;
             return Err(format!("{found} answers at {address}: each address must name one host"));
         }
-        if survey.cluster != context.config.cluster {
-            return Err(format!("it belongs to the cluster `{}`", survey.cluster.escape_debug()));
+
+        // A peer that is down stays foreign, so that a refused host does not begin to serve then.
+        let has_other_name = survey.cluster != context.config.cluster;
+        if has_other_name || context.catalog.lock().is_foreign_to(&survey.catalog) {
+            self.surveyor.state.lock().foreign.insert(peer, survey.catalog.identity.unwrap_or(0));
+            return Err(if has_other_name {
+                format!("it belongs to the cluster `{}`", survey.cluster.escape_debug())
+            } else {
+                FOREIGN.to_owned()
+            });
         }
-        if context.catalog.lock().is_foreign_to(&survey.catalog) {
-            return Err(FOREIGN.to_owned());
-        }
-        self.surveyor.state.lock().verified.insert(peer, client);
+
+        let mut state = self.surveyor.state.lock();
+        state.foreign.remove(&peer);
+        state.verified.insert(peer, client);
         Ok(survey)
     }
 
@@ -247,20 +268,47 @@ impl Shared {
         }
     }
 
-    fn peers(&self) -> BTreeSet<NodeId> {
-        let mut hosts = self.context.hosts();
+    fn invitation_for(&self, peer: NodeId) -> Option<Invitation> {
+        let catalog = self.context.catalog.lock();
+        let identity = catalog.identity.filter(|_| catalog.lists(peer))?;
+        Some(Invitation { identity, from: self.context.config.node, to: peer })
+    }
+
+    pub(super) fn note_invitation(&self, Invitation { identity, from, .. }: Invitation) {
+        if self.context.identity().is_some() {
+            return;
+        }
+
+        let invitations = &mut self.surveyor.state.lock().invitations;
+        // A member that is dropped here calls again.
+        if invitations.len() >= INVITATIONS_MAX {
+            invitations.pop_first();
+        }
+        if invitations.insert(from, identity) != Some(identity) {
+            self.surveyor.ask_soon();
+        }
+    }
+
+    /// Stops all requests while most hosts belong to another cluster. This host then has the
+    /// directory of another deployment, or the peers of one.
+    pub(super) fn check_refusals(&self) {
+        let hosts = self.context.hosts();
+        let foreign =
+            self.surveyor.state.lock().foreign.keys().filter(|it| hosts.contains(it)).count();
+        let is_refused = 2 * foreign > hosts.len();
+        self.context.is_refused.store(is_refused, Ordering::Relaxed);
+    }
+
+    pub(super) fn peers(&self) -> BTreeSet<NodeId> {
+        let mut hosts = &self.context.hosts() | &self.context.unlisted_peers();
         hosts.remove(&self.context.config.node);
         hosts
     }
 
     /// Returns the attached parts that belong to a cluster, and have a directory.
     pub(super) fn active_parts(&self) -> Vec<Part> {
-        let has_identity = self.context.catalog.lock().identity.is_some();
         let mut parts: Vec<Part> = self.attached().into_iter().map(|it| it.part).collect();
         parts.retain(|part| !part.0.hold.is_held() && part.0.kind.members != Members::Stateless);
-
-        // An empty main part is not held, but waits for a cluster all the same.
-        parts.retain(|part| has_identity || !part.is_main());
         parts
     }
 }
@@ -268,7 +316,9 @@ impl Shared {
 const FOREIGN: &str = "it belongs to another cluster with the same name: correct its address, or \
                        start the wrong host on an empty directory";
 
-/// Matches the time for which a standalone handle waits for its peers at the start.
+const INVITATIONS_MAX: usize = 64;
+
+/// A peer that hangs delays the start of a host by this time.
 const FIRST_SURVEY_WITHIN: Duration = Duration::from_secs(1);
 
 /// The timeout of one survey call. It allows for all handshakes on a slow link.

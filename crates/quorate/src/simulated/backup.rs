@@ -11,7 +11,7 @@ use super::{Application, Relay};
 use crate::ClusterId;
 use crate::codec::{Form, Spool};
 use crate::engine::admin::backup::{BackupError, BackupInfo, Pieces, restored_records};
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::ReadError;
 use crate::engine::protocol::header::Label;
 use crate::engine::state::machine::Machine;
@@ -61,7 +61,11 @@ impl<S: Machine> Application<S> {
 /// # Errors
 ///
 /// [`BackupError`] if the backup is not whole.
-pub fn restore(config: &Config, backup: &[u8], random: u64) -> Result<Vec<Record>, BackupError> {
+pub fn restore(
+    config: &NodeConfig,
+    backup: &[u8],
+    random: u64,
+) -> Result<Vec<Record>, BackupError> {
     let succeed = |former: &super::Identity| former.successor(random, None);
     Ok(restored_records(config, backup, || 2 * TAKEN_AT, succeed, |_| Ok(()))?.1)
 }

@@ -6,7 +6,7 @@ use quorate_consensus::raft::Record;
 use quorate_core::{Instant, StorageError};
 
 use super::{Application, Options, Relay, setup};
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::StartError;
 use crate::engine::protocol::relay::Setup;
 use crate::engine::state::disk::{Commits, DiskMachine, OnDisk, Opened, OwnedStore, Tuning};
@@ -15,7 +15,7 @@ use crate::store::Store;
 
 /// The store of a node that has not started yet.
 pub struct OpenStore {
-    config: Config,
+    config: NodeConfig,
     state: Opened,
 }
 
@@ -26,7 +26,11 @@ impl OpenStore {
     /// # Errors
     ///
     /// See [`StartError`].
-    pub fn new(config: Config, store: impl Store, buffer_bytes: usize) -> Result<Self, StartError> {
+    pub fn new(
+        config: NodeConfig,
+        store: impl Store,
+        buffer_bytes: usize,
+    ) -> Result<Self, StartError> {
         let tuning = Tuning { buffer_bytes, commits: Commits::Deferred };
         Ok(Self { state: Opened::new(&OwnedStore::new(store), &config.data, tuning)?, config })
     }

@@ -2,10 +2,9 @@
 
 mod part;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Arc;
 
 use quorate_codec::node::{is_changed_in_echo, try_value};
 use quorate_core::{NodeId, RequestError};
@@ -16,7 +15,8 @@ use quorate_transport::Application;
 use quorate_transport::directory::{StartError, StopError};
 use quorate_wal::data_dir::OnRollback;
 
-use crate::running::{Caller, Config, Environment, Running, Status, Verdict};
+use crate::running::{Caller, CoreConfig, Environment, Running, Status, Verdict};
+use crate::server::{Config, Host};
 
 /// One node of two-phase commit, with its [`Resource`]. It also coordinates the transactions that
 /// begin at this node. Cheap to clone. The [module](super) has an example.
@@ -25,14 +25,11 @@ use crate::running::{Caller, Config, Environment, Running, Status, Verdict};
 /// it encodes one. For data in a database, use [`xa`](quorate_transactions::xa) or the
 /// [core](quorate_transactions::TwoPhaseCommit).
 ///
-/// The resource is not replicated, so a node that loses its directory starts over with the default
-/// value. Its peers reject it until it starts with [`Config::accept_lost_records`], but it accepts
-/// local work until it reaches one of them. **Turn off [`Config::creates_directory`] after the
-/// first start**, so that such a node does not start at all. A rolled back directory also needs
-/// `accept_lost_records` if a peer remembers a later state.
+/// The resource is not replicated. A node that has lost its directory, or has an old copy of it,
+/// serves nothing until the right one is back, or until it is
+/// [recovered](crate::host::HostBuilder::recover).
 pub struct Participant<R: Resource> {
     running: Running<Ledger<R>, Waiting>,
-    nodes: Arc<BTreeSet<NodeId>>,
     max_work_bytes: usize,
 }
 
@@ -55,13 +52,14 @@ impl<R: Resource> Participant<R> {
         config: Config,
         tune: impl FnOnce(&mut two_phase::Config),
     ) -> Result<Self, StartError> {
-        let mut settings = two_phase::Config::new(config.node);
-        tune(&mut settings);
-        Self::launch(config, settings).await
+        Host::start_private(config, None, |host, name| async move {
+            Self::on_with(&host, name, tune).await
+        })
+        .await
     }
 
     async fn launch(
-        mut config: Config,
+        mut config: CoreConfig,
         mut settings: two_phase::Config,
     ) -> Result<Self, StartError> {
         settings.node = config.node;
@@ -74,9 +72,9 @@ impl<R: Resource> Participant<R> {
         config.on_rollback = OnRollback::Refuse;
         config.has_trials = true;
         let max_work_bytes = settings.max_work_bytes;
-        let nodes = Arc::new(config.peers.keys().copied().collect());
         let running = Running::start_anywhere(config, "two-phase-commit", move |boot| {
             boot.pin_directories()?;
+            boot.remember_rejections()?;
             settings.seed = boot.seed;
             let waiting = Waiting {
                 callers: BTreeMap::new(),
@@ -101,7 +99,7 @@ impl<R: Resource> Participant<R> {
 
         let running = running.await?;
         running.answer_trials(|_, work| Verdict::of(try_value::<R::Work>(work)));
-        Ok(Self { running, nodes, max_work_bytes })
+        Ok(Self { running, max_work_bytes })
     }
 
     /// Applies one piece of work at each of these nodes, or none. This node may be one of them.
@@ -118,11 +116,11 @@ impl<R: Resource> Participant<R> {
         &self,
         work: impl IntoIterator<Item = (NodeId, R::Work)>,
     ) -> Result<(), TransactError> {
-        let nodes = self.nodes();
+        let nodes = self.running.environment().part().hosts();
         let mut encoded = Vec::new();
         // One more piece than nodes proves a repeat, and the iterator may be endless.
         for (node, work) in work.into_iter().take(nodes.len() + 1) {
-            if !nodes.contains(&node) {
+            if !nodes.contains_key(&node) {
                 return Err(RequestError::refused(format!("{node} is not among the peers")).into());
             }
             let work = quorate_codec::encode(&work).map_err(RequestError::refused)?;
@@ -138,8 +136,8 @@ impl<R: Resource> Participant<R> {
         }
 
         let ended = self.running.request(|ledger, waiting, now, caller| {
-            if let Some(impairment) = waiting.environment.impairment() {
-                return caller.answer(Err(RequestError::refused(impairment)));
+            if let Err(error) = waiting.environment.check_log() {
+                return caller.answer(Err(error));
             }
             if waiting.is_disk_full {
                 return caller.answer(Err(RequestError::DiskFull));
@@ -264,7 +262,7 @@ impl<R: Resource> Participant<R> {
 
 impl<R: Resource> Clone for Participant<R> {
     fn clone(&self) -> Self {
-        Self { running: self.running.clone(), nodes: Arc::clone(&self.nodes), ..*self }
+        Self { running: self.running.clone(), ..*self }
     }
 }
 
@@ -287,10 +285,12 @@ impl Waiting {
         if let Some(rollback) = self.environment.rollback() {
             return Err(RequestError::refused(rollback));
         }
+        self.environment.check_original()?;
         let Some(peer) = self.environment.rejected_by() else { return Ok(()) };
+        self.environment.save_rejection();
         Err(RequestError::refused(format!(
-            "{peer} knows this node with another directory: start it on that one, or once with \
-             `accept_lost_records`"
+            "{peer} knows this node with another directory: start it on that one, or accept the \
+             loss with `quorate recover --part`"
         )))
     }
 
@@ -332,9 +332,10 @@ impl<R: Resource> Application<Ledger<R>> for Waiting {
     fn storage_full(&mut self, is_full: bool) {
         self.is_disk_full = is_full;
         if is_full {
+            let full = "the disk is full, and the transaction ends once there is room";
+            let reason = self.environment.impairment().unwrap_or_else(|| full.to_owned());
             for caller in std::mem::take(&mut self.callers).into_values() {
-                let reason = "the disk is full, and the transaction ends once there is room";
-                caller.answer(Err(RequestError::unknown(reason)));
+                caller.answer(Err(RequestError::unknown(&reason)));
             }
         }
     }

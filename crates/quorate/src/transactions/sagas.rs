@@ -17,7 +17,7 @@ use quorate_transport::any_runtime::{AnyRuntime, current_runtime};
 use quorate_transport::directory::{StartError, StopError};
 use quorate_wal::data_dir::OnRollback;
 
-use crate::running::{Family, Running};
+use crate::running::{CoreConfig, Family, Running};
 use crate::server::{Host, Kind, Members, Part, PartStatus, Value, gauge};
 
 type Hosted = Running<Executor, Dispatcher>;
@@ -28,7 +28,8 @@ impl host::SagaHost<crate::host::Marker> for Host {
         name: &str,
         mut launch: Launch,
     ) -> Result<Arc<dyn Runner>, StartError> {
-        let kind = Kind { name: launch.kind(), members: Members::Local };
+        let protocol = launch.kind();
+        let kind = Kind::new(protocol, Members::Local);
         let opening = self.open_part(name, kind).await?;
         let directory = read_settings(opening.part(), &mut launch.config)?;
         let (mut restore, worker) = launch.prepare()?;
@@ -36,7 +37,7 @@ impl host::SagaHost<crate::host::Marker> for Host {
             restore.accept_lost_records();
         }
 
-        let running = Running::start_streaming(directory, kind.name, |boot, records| {
+        let running = Running::start_streaming(directory, protocol, |boot, records| {
             restore.replay(records, boot.seed, boot.environment.runtime())
         });
         let running = running.await?;
@@ -46,9 +47,9 @@ impl host::SagaHost<crate::host::Marker> for Host {
 }
 
 /// Applies the table of `part` to `config`, and returns the settings of its directory.
-fn read_settings(part: &Part, config: &mut Config) -> Result<crate::running::Config, StartError> {
+fn read_settings(part: &Part, config: &mut Config) -> Result<CoreConfig, StartError> {
     let mut table = part.settings();
-    let mut of_part = crate::running::Config::of_part(part, &mut table)?;
+    let mut of_part = CoreConfig::of_part(part, &mut table)?;
     // An old copy would repeat steps, or compensate those of sagas that have succeeded.
     of_part.on_rollback = OnRollback::Refuse;
 
@@ -95,9 +96,24 @@ async fn serve(running: Hosted, worker: Worker, user_runtime: AnyRuntime) {
         running.environment().finish_recovery().await;
     }
 
+    until_checked(&running).await;
+
     // `select` polls the check first, so a known copy begins no attempt.
     select(pin!(until_rollback(&running)), pin!(worker.run(runner, user_runtime))).await;
     dismiss_callers(&running).await;
+}
+
+/// Waits until another host has compared the directory with its memory. After the rollback of a
+/// whole machine, an old copy would otherwise repeat steps while the other hosts are down.
+async fn until_checked(running: &Hosted) {
+    let environment = running.environment();
+    let is_alone = || environment.part().hosts().len() <= 1;
+    let needs_check = || !environment.directory.accept_lost_records && !is_alone();
+    while needs_check() && !environment.is_directory_checked() && environment.rollback().is_none() {
+        environment.set_warning("unchecked", Some(UNCHECKED.to_owned()));
+        running.runtime().sleep(WITNESS_CHECK_INTERVAL).await;
+    }
+    environment.set_warning("unchecked", None);
 }
 
 /// Waits until the directory is known to be an old copy. Checks that at each poll.
@@ -236,5 +252,11 @@ impl Family<Executor, Dispatcher> for SagasPart {
 
 const FULL: &str = "new sagas are refused: lower `retention`, or raise `max_open`, `max_known` or \
                     `max_bytes`";
+
+const UNCHECKED: &str = "no step runs until another host has confirmed that the directory is no \
+                         old copy: start one";
+
+/// Only a start that reaches no other host waits this long.
+const WITNESS_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(1);

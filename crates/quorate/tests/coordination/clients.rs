@@ -81,7 +81,17 @@ async fn clients_and_members_share_the_queue_of_a_lock() {
     let first_token = held.token();
     held.unlock().await.unwrap();
     let second = ends(second).await.unwrap();
-    assert!(!first.txn(late_write).await.unwrap().succeeded);
+    let lost = Err(Refused::LockLost("job".into()).into());
+    let fallback = Txn::new().put("state", "fallback");
+    for txn in [
+        late_write.clone(),
+        late_write.clone().otherwise(fallback.clone()),
+        fallback.clone().otherwise(late_write.clone()),
+        Txn::new().put("other", "").nest(late_write),
+    ] {
+        assert_eq!(first.txn(txn).await, lost);
+    }
+    assert_eq!(first.get("state").await, Ok(None));
     assert!(!last.is_finished());
     let second_token = second.token();
     drop(second);
@@ -215,7 +225,7 @@ async fn a_waiting_watch_survives_the_compaction_of_other_keys_and_a_late_one_do
     let waiting = tokio::spawn(async move { watch.next().await });
     for _ in 0..40 {
         let revision = member.put("busy", "").await.unwrap();
-        if revision.0 > 25 {
+        if revision.0 > began.0 + 23 {
             let compact = Command::Compact { first: Revision(revision.0 - 20) };
             member.node().write(compact).await.unwrap().unwrap();
         }
@@ -274,7 +284,9 @@ async fn mistakes_of_a_caller_end_at_once() {
         "{refused:?}"
     );
     node.stop().await;
+    std::fs::remove_dir_all(site.config(0).data).unwrap();
 
+    let client = site.client(PATIENCE);
     let member = site.start(0).await;
     let empty = Some(Failed::Refused(Refused::EmptyKey));
     assert_eq!(client.get("").await.err(), empty);

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use futures::future::{FutureExt as _, LocalBoxFuture};
 use quorate::coordination::{ConsistentCore, QueueStore, Store, WorkQueue};
-use quorate::{Config, Node, NodeId, StateMachine};
+use quorate::simulated::NodeConfig;
+use quorate::{Node, NodeId, StateMachine, simulated};
 use quorate_core::{SplitMix64, Timer as _};
 use quorate_raft_store::RaftStore;
 use quorate_sim::{Bandwidth, Disk, Knobs, Network, VirtualTime, VirtualTimer};
@@ -52,7 +53,7 @@ impl Member for ConsistentCore {
     type State = Store;
 
     fn over(node: Node<Store>, timer: VirtualTimer) -> (Self, LocalBoxFuture<'static, ()>) {
-        let (member, task) = Self::over(node, timer);
+        let (member, task) = Self::of_node(node, timer);
         (member, task.boxed_local())
     }
 }
@@ -61,7 +62,7 @@ impl Member for WorkQueue<u64> {
     type State = QueueStore;
 
     fn over(node: Node<QueueStore>, timer: VirtualTimer) -> (Self, LocalBoxFuture<'static, ()>) {
-        let (member, task) = Self::over(node, timer);
+        let (member, task) = Self::of_node(node, timer);
         (member, task.boxed_local())
     }
 }
@@ -121,8 +122,8 @@ impl<M: Member> Cluster<M> {
         (log.seed, log.segment_bytes) = (Some(seed), self.segment_bytes);
         let disk = self.processes[process].disk.clone();
         let storage = RaftStore::inline(RecordStore::open_inline(disk, log).expect("it opens").0);
-        let config = Config::new(id, "", (1..=3).map(|id| (NodeId(id), id)));
-        let made = Node::over(config, seed, storage, self.network.join(id), timer());
+        let config = NodeConfig::new(id, "", (1..=3).map(|id| (NodeId(id), id)));
+        let made = simulated::drive(config, seed, storage, self.network.join(id), timer());
         let (node, running) = made.expect("the node starts");
         let (core, task) = M::over(node, timer());
         let running = running.map(|ended| ended.expect("no node fails")).boxed_local();

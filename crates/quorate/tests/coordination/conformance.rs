@@ -10,7 +10,8 @@ use quorate::coordination::{
     Applied, Command, Compare, ConsistentCore, Failed, Keys, LeaseId, Lock, Refused, Revision,
     Store, Txn,
 };
-use quorate::{Config, Node, NodeId, StateMachine as _};
+use quorate::simulated::NodeConfig;
+use quorate::{NodeId, StateMachine as _, simulated};
 use quorate_raft_store::RaftStore;
 use quorate_sim::{Disk, kit};
 use quorate_transport::{Network, TokioTimer};
@@ -49,11 +50,11 @@ fn three_members_pass_the_kit_for_locks() {
     let cores = [1, 2, 3].map(|id| {
         let records =
             RecordStore::open_inline(Disk::new(), quorate_wal::Config::default()).unwrap().0;
-        let config = Config::new(NodeId(id), "", (1..=3).map(|id| (NodeId(id), id)));
+        let config = NodeConfig::new(NodeId(id), "", (1..=3).map(|id| (NodeId(id), id)));
         let (storage, transport) = (RaftStore::inline(records), network.join(NodeId(id)));
         let (node, running) =
-            Node::over(config, id, storage, transport, TokioTimer::new()).unwrap();
-        let (core, task) = ConsistentCore::over(node, TokioTimer::new());
+            simulated::drive(config, id, storage, transport, TokioTimer::new()).unwrap();
+        let (core, task) = ConsistentCore::of_node(node, TokioTimer::new());
         runtime.spawn(futures::future::join(running, task));
         core
     });

@@ -135,7 +135,7 @@ fn a_member_that_is_suspended_during_its_read_ends_no_lease_early() {
     let (earlier, began_at) = (Arc::default(), cluster.time.now());
     let timer = LateTimer(cluster.time.timer(), Arc::clone(&earlier));
     let node = cluster.call(1, async |core| core.node().clone());
-    let (_core, task) = ConsistentCore::over(node, timer);
+    let (_core, task) = ConsistentCore::of_node(node, timer);
     let mut task = Box::pin(task);
     cluster.within(SECOND / 2, &mut task);
     cluster.wait(3 * SECOND);
@@ -197,9 +197,8 @@ fn a_lock_whose_key_is_deleted_or_detached_is_lost_at_once() {
         let txn = if is_deleted { Txn::new().delete(key) } else { Txn::new().put(key, "") };
         cluster.call(0, async |core| core.txn(txn).await.unwrap());
         assert_eq!(cluster.within(SECOND / 10, held.lost()), Some(()));
-        assert!(
-            !cluster.call(1, async |core| core.txn(Txn::under(&held)).await.unwrap().succeeded)
-        );
+        let written = cluster.call(1, async |core| core.txn(Txn::under(&held)).await);
+        assert_eq!(written, Err(Refused::LockLost("L".into()).into()));
         assert!(held.token() < lock(&mut cluster, 2).token());
     }
 }

@@ -18,7 +18,7 @@ fn config(data: &Path) -> Config {
 async fn after_a_recovery_tokens_rise_and_resumed_watches_end_as_compacted() {
     let [lost, survivor] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let core = ConsistentCore::start(config(lost.path())).await.unwrap();
-    core.put("kept", "1").await.unwrap();
+    let first_write = core.put("kept", "1").await.unwrap();
     let entry = Some(("L".into(), "crashed".into()));
     let grant = Command::Grant { id: None, ttl: Duration::from_secs(3600), entry };
     core.node().write(grant).await.unwrap().unwrap();
@@ -41,7 +41,7 @@ async fn after_a_recovery_tokens_rise_and_resumed_watches_end_as_compacted() {
         let lock = core.lock("M").await.unwrap();
         assert!(lock.token() > last_token, "{} after {last_token}", lock.token());
         last_token = lock.token();
-        for first in 1..=old_token.0 + 2 {
+        for first in (1..=2).chain(first_write.0 - 1..=old_token.0 + 2) {
             let answer = core.watch_from(Keys::all(), Revision(first)).next().await;
             assert!(matches!(answer, Err(Failed::Refused(Refused::Compacted { .. }))), "{first}");
         }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate::{Config, Node, NodeId, StateMachine};
+use quorate::simulated::NodeConfig;
+use quorate::{Node, NodeId, StateMachine, simulated};
 use quorate_core::{Closed, Instant, Timer, Transport};
 use quorate_raft_store::RaftStore;
 use quorate_transport::Network;
@@ -90,10 +91,10 @@ impl<S: StateMachine> Cluster<S> {
     fn start(&mut self, id: NodeId, network: &Network, clock: Clock) {
         let opened = RaftStore::inline_marked(Memory::new(), quorate_wal::Config::default());
         let (store, _) = opened.expect("the disk is empty");
-        let config = Config::new(id, "", IDS.map(|id| (id, id)));
+        let config = NodeConfig::new(id, "", IDS.map(|id| (id, id)));
         let transport = Counted { inner: network.join(id), messages: Arc::clone(&self.messages) };
 
-        let started = Node::over(config, id.0, store.clone(), transport, clock);
+        let started = simulated::drive(config, id.0, store.clone(), transport, clock);
         let (node, running) = started.expect("the configuration is valid");
         self.runtime.spawn(running);
         self.nodes.push(node);

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use futures::{FutureExt as _, poll};
 use quorate::crdt::ChangesError;
 use quorate::host::RequestError;
-use quorate_crdt::{CausalLog, OrSet};
+use quorate_crdt::{CausalLog, LwwRegister, OrSet};
 use quorate_harness::Site;
 use quorate_harness::wait_async::ends;
 
@@ -85,5 +85,26 @@ fn only_a_reader_that_stays_behind_is_dropped() {
         drop((log, host));
         while slow.next().await.is_ok() {}
         assert_eq!(slow.next().await, Err(ChangesError::Lagged));
+    });
+}
+
+#[test]
+fn the_unread_changes_of_a_reader_have_a_limit_in_bytes() {
+    simulate(async |_, [host]| {
+        let text = open(&host).await.value::<LwwRegister<String>>("text");
+        let mut slow = text.changes();
+        let mut fast = text.changes();
+        for _ in 0..24 {
+            text.write(|text| text.set("x".repeat(1 << 20))).await.unwrap();
+            assert!(fast.next().await.is_ok());
+        }
+        drop((text, host));
+
+        let mut unread_mib = 0;
+        while slow.next().await.is_ok() {
+            unread_mib += 1;
+        }
+        assert_eq!(slow.next().await, Err(ChangesError::Lagged));
+        assert!((16..=19).contains(&unread_mib), "{unread_mib}");
     });
 }

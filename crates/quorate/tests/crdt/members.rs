@@ -24,8 +24,12 @@ async fn a_removal_waits_for_a_member_that_no_configuration_names() {
         Replicated::start_with(node_config(&site, id, among), tune).await.unwrap()
     };
     let guests = |node: &Replicated| node.value::<RwSet<u8>>("guests");
-    hasty(1, &[1]).await.add_member(NodeId(2), site.address(2)).await.unwrap();
+    let first = hasty(1, &[1]).await;
+    first.add_member(NodeId(2), site.address(2)).await.unwrap();
     let second = hasty(2, &[1, 2]).await;
+    until(async || second.status().connected.len() == 1).await;
+    second.ready().await.unwrap();
+    first.stop().await;
     guests(&second).write(|it| it.add(7)).await.unwrap();
     add(&second, "done", ()).await;
     second.stop().await;
@@ -45,6 +49,7 @@ async fn a_removal_waits_for_a_member_that_no_configuration_names() {
 #[tokio::test]
 async fn a_removed_member_stays_out_in_spite_of_old_configurations() {
     let site = Site::new();
+    super::found(&site).await;
     let first = start(&site, 1, &[1, 2, 3]).await;
     first.remove_member(NodeId(1)).await.expect_err("it is the node itself");
     first.remove_member(NodeId(9)).await.expect_err("it is unknown");
@@ -77,8 +82,11 @@ async fn members_come_from_a_cluster_and_stay_when_they_leave_it() {
         let mut config = quorate_membership::Config::new(NodeId(id), socket.local_addr().unwrap());
         config.probe_interval = Duration::from_millis(200);
         let cluster = Cluster::join("test", config, socket, seeds, |_| {}).unwrap();
-        let mut config = node_config(&site, id, &[]);
-        config.peers.insert(NodeId(id), "127.0.0.1:0".to_owned());
+        // A newcomer needs one member among its peers.
+        let mut config = node_config(&site, id, &[1]);
+        if id != 1 {
+            config.peers.insert(NodeId(id), "127.0.0.1:0".to_owned());
+        }
         let node = Replicated::start(config).await.unwrap();
         node.follow(&cluster).await.unwrap();
         (node, cluster)

@@ -9,7 +9,6 @@ use std::time::Duration;
 use quorate::host::{RequestError, StartError};
 use quorate::replication::simulated::{Packet, RolesRecord};
 use quorate::replication::{ReadError, Replica, ReplicaConfig};
-use quorate::{Host, HostConfig};
 use quorate_core::{BytesMut, Wire};
 use quorate_harness::wait_async::{ends, until};
 use quorate_harness::{Site, copy_directory};
@@ -118,9 +117,6 @@ async fn harmful_changes_are_refused_and_change_nothing() {
     refused(backup.add_member(NodeId(3), log.site.address(2)).await, "n2 has the address");
     refused(backup.add_member(NodeId(2), log.site.address(3)).await, "n2 has the address");
 
-    // Without `founders`, the node belongs to another log.
-    let _other = Replica::start(node_config(&log.site, 3, &[0, 1, 2, 3])).await.unwrap();
-    refused(backup.add_member(NodeId(3), log.site.address(3)).await, "`founders`");
     log.check(&[0, 1, 2]).await;
 
     log.remove(1).await;
@@ -148,7 +144,7 @@ async fn a_mistyped_address_is_refused_although_the_new_node_dials() {
         // Another log with the same founders is given the address of this member.
         let other = Log::new(is_external.then(Arc::default)).await;
         let outcome = other.nodes[&0].add_member(NodeId(3), log.site.address(3)).await;
-        refused(outcome, "different clusters");
+        refused(outcome, "belongs to another cluster");
         other.check(&[0, 1, 2]).await;
         log.check(&[0, 1, 2, 3]).await;
     };
@@ -195,24 +191,12 @@ async fn a_later_member_recovers_the_log_with_new_founders() {
 
     let config = node_config(&log.site, 3, &[3, 4]);
     let recover = |founders| Replica::recover(config.clone(), move |it| tune(it, founders));
-    assert!(matches!(recover(&[]).await, Err(StartError::OtherOwner { .. })));
+    assert!(matches!(recover(&[]).await, Err(StartError::Invalid { .. })));
     assert!(matches!(recover(log.founders).await, Err(StartError::Invalid { .. })));
     log.founders = &[3, 4];
     log.nodes.insert(3, recover(log.founders).await.unwrap());
     log.start(4, &[3, 4]).await;
     log.check(&[3, 4]).await;
-}
-
-#[tokio::test]
-async fn a_part_of_a_host_refuses_changes() {
-    let site = Site::new();
-    let mut config = HostConfig::new(NodeId(1), site.directory(1), [(NodeId(1), site.address(1))]);
-    config.bootstrap = true;
-    let host = Host::start(config).await.unwrap();
-    let replica = Replica::on(&host, "log").await.unwrap();
-    refused(replica.add_member(NodeId(2), site.address(2)).await, "are fixed");
-    refused(replica.remove_member(NodeId(2)).await, "are fixed");
-    host.stop().await;
 }
 
 #[test]

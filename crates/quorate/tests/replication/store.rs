@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate::host::{Config, StartError};
+use quorate::host::Config;
 use quorate::replication::Store;
+use quorate::{Host, NodeId};
 use quorate_harness::wait_async::{ends, until};
 use quorate_harness::{Site, copy_directory};
 use quorate_replication::Copies::{All, One, Quorum};
@@ -22,7 +23,7 @@ async fn a_store_survives_a_stopped_node_a_lost_directory_and_a_restart() {
     stores.remove(2).stop().await;
     stores[0].put("long", &long, Quorum).await.unwrap();
     stores[1].delete("gone", Quorum).await.unwrap();
-    drop(stores);
+    join_all(stores.iter().map(Store::stop)).await;
 
     site.empty(1);
     let stores = start_three(&site).await;
@@ -50,6 +51,7 @@ fn requests_above_the_limit_wait_in_their_order() {
 #[tokio::test]
 async fn a_new_replica_names_the_peers_for_which_it_waits() {
     let site = Site::new();
+    let _without_store = Host::start(node_config(&site, 2, &[1, 2])).await.unwrap();
     let store = Store::start_with(node_config(&site, 1, &[1, 2]), |settings| {
         settings.request_timeout = Duration::from_millis(200);
         settings.max_requests = 1;
@@ -61,8 +63,8 @@ async fn a_new_replica_names_the_peers_for_which_it_waits() {
     assert_eq!(store.scan(None, 1).await, Err(Refused::Refilling.into()));
     assert!(store.status().await.unwrap().to_string().starts_with("refilling, waits for n2"));
     drop(store);
-    let error = Store::start(node_config(&site, 1, &[1])).await.unwrap_err();
-    assert!(matches!(error, StartError::OtherOwner { .. }), "{error}");
+    let with_other_peers = Store::start(node_config(&site, 1, &[1])).await.unwrap();
+    assert_eq!(with_other_peers.members(), [NodeId(1), NodeId(2)].into());
 }
 
 #[tokio::test]
@@ -113,12 +115,13 @@ async fn two_restored_directories_keep_their_writes_as_siblings() {
         restored[0].put(key, "new", Quorum).await.unwrap();
     }
     let witness = start(node_config(&site, 3, &[1, 2, 3])).await;
-    for store in restored {
+    for store in &restored {
         until(async || store.ready().await == Err(Refused::Outdated.into())).await;
     }
+    join_all(restored.iter().map(Store::stop)).await;
 
-    for config in &mut configs {
-        config.accept_lost_records = true;
+    for config in &configs {
+        Host::builder(config.clone()).recover(None, &[]).unwrap();
     }
     let _restored = join_all(configs.map(start)).await;
     assert_eq!(text(&witness.get("k", All).await.unwrap()), "lost new");
@@ -129,8 +132,10 @@ async fn two_restored_directories_keep_their_writes_as_siblings() {
 async fn a_record_of_a_newer_format_fails_the_start() {
     let site = Site::new();
     let config = node_config(&site, 1, &[1]);
-    start(config.clone()).await.put("k", "v", One).await.unwrap();
-    let directory = quorate_wal::Directory::new(&config.data).unwrap();
+    let store = start(config.clone()).await;
+    store.put("k", "v", One).await.unwrap();
+    store.stop().await;
+    let directory = quorate_wal::Directory::new(config.data.join("main")).unwrap();
     let (wal, _) = quorate_wal::Wal::open_on(directory, quorate_wal::Config::default()).unwrap();
     drop(wal.append("\x02").unwrap());
     wal.close().unwrap();

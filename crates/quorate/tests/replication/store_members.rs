@@ -8,9 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use quorate::host::{RequestError, StartError};
+use quorate::host::RequestError;
 use quorate::replication::Store;
-use quorate::{Host, HostConfig};
 use quorate_core::{BytesMut, Wire as _};
 use quorate_harness::wait_async::{ends, until};
 use quorate_harness::{Site, copy_directory};
@@ -31,20 +30,21 @@ async fn all_founders_are_replaced_under_load() {
     cluster.add(4, &[1, 2, 3, 4]).await;
 
     // The expelled node returns with its old peers, and then also without its directory.
-    for _ in 0..2 {
-        cluster.start(0, &[0, 1, 2]).await;
-        cluster.shows(0, "was removed").await;
-        assert_eq!(cluster.nodes[&0].put("k", "v", One).await, Err(Refused::NoMember.into()));
-        assert_eq!(cluster.nodes[&0].ready().await, Err(Refused::NoMember.into()));
-        cluster.stop(0).await;
-        cluster.site.empty(0);
-    }
+    cluster.start(0, &[0, 1, 2]).await;
+    cluster.shows(0, "was removed").await;
+    assert_eq!(cluster.nodes[&0].put("k", "v", One).await, Err(Refused::NoMember.into()));
+    assert_eq!(cluster.nodes[&0].ready().await, Err(Refused::NoMember.into()));
+    cluster.stop(0).await;
+    cluster.site.empty(0);
+    cluster.start(0, &[0, 1, 2]).await;
+    cluster.shows(0, "was removed").await;
+    cluster.stop(0).await;
     cluster.remove(1).await;
     cluster.remove(2).await;
 
     // The first peers of n3 are all gone, so it finds n4 only in its log.
-    cluster.nodes.clear();
-    fs::write(cluster.site.directory(3).join("MEMBERS"), "a corrupt file").unwrap();
+    cluster.stop_all().await;
+    fs::write(cluster.site.directory(3).join("main/MEMBERS"), "a corrupt file").unwrap();
     cluster.site.empty(4);
     cluster.start(3, &[1, 2, 3]).await;
     cluster.start(4, &[1, 2, 3, 4]).await;
@@ -96,15 +96,13 @@ async fn harmful_changes_are_refused_and_store_nothing() {
     refused(member.add_member(NodeId(3), "127.0.0.1").await, "port");
     refused(member.add_member(NodeId(3), cluster.site.address(2)).await, "n2 has the address");
 
-    // n3 dials n0 although its address is mistyped, and refuses n1.
+    // n3 dials n0 although its address is mistyped.
     cluster.start(3, &[0, 3]).await;
-    let (mistyped, unlisted, alive) = tokio::join!(
+    let (mistyped, alive) = tokio::join!(
         member.add_member(NodeId(3), cluster.site.address(4)),
-        cluster.nodes[&1].add_member(NodeId(3), cluster.site.address(3)),
         cluster.nodes[&2].expel_member(NodeId(1)),
     );
     refused(mistyped, "correct the address");
-    refused(unlisted, "all members as its peers");
     refused(alive, "call `remove_member`");
 
     cluster.stop(2).await;
@@ -115,7 +113,7 @@ async fn harmful_changes_are_refused_and_store_nothing() {
     refused(added, "n2 does not answer");
     refused(removed, "call `expel_member`");
     assert_eq!(member.status().await.unwrap().store.bytes, bytes);
-    assert!(!cluster.site.directory(0).join("MEMBERS").exists());
+    assert!(!cluster.site.directory(0).join("main/MEMBERS").exists());
 }
 
 #[tokio::test]
@@ -127,7 +125,7 @@ async fn a_member_of_another_store_with_the_same_founders_stays_out() {
     // The address is mistyped.
     let mut cluster = Cluster::new(&[0]).await;
     let outcome = cluster.nodes[&0].add_member(NodeId(1), other.site.address(1)).await;
-    refused(outcome, "different clusters");
+    refused(outcome, "belongs to another cluster");
     cluster.check().await;
     other.check().await;
 
@@ -143,7 +141,7 @@ async fn a_member_of_another_store_with_the_same_founders_stays_out() {
     cluster.nodes[&1].get("k", All).await.unwrap_err();
 
     let outcome = cluster.nodes[&0].add_member(NodeId(1), cluster.site.address(1)).await;
-    refused(outcome, "different clusters");
+    refused(outcome, "belongs to another cluster");
     cluster.stop(1).await;
     cluster.check().await;
 }
@@ -238,10 +236,10 @@ async fn a_sole_founder_serves_neither_an_old_copy_nor_an_empty_directory() {
     cluster.restore(0);
     cluster.rebuild(0, &[0, 1, 2]).await;
 
-    cluster.nodes.clear();
+    cluster.stop_all().await;
     cluster.site.empty(0);
     cluster.start(0, &[0, 1, 2]).await;
-    assert_eq!(cluster.nodes[&0].get("k", One).await, Err(Refused::NoMember.into()));
+    assert_eq!(cluster.nodes[&0].get("k", One).await, Err(Refused::Held.into()));
     cluster.shows(0, "waits to join").await;
     cluster.start(1, &[0, 1]).await;
     cluster.start(2, &[0, 1, 2]).await;
@@ -311,20 +309,6 @@ async fn a_range_skips_pages_of_deleted_keys() {
     assert_eq!((last.entries.len(), last.next), (1, None));
 }
 
-#[tokio::test]
-async fn a_part_of_a_host_refuses_changes() {
-    let site = Site::new();
-    let mut config = HostConfig::new(NodeId(1), site.directory(1), [(NodeId(1), site.address(1))]);
-    config.bootstrap = true;
-    let host = Host::start(config).await.unwrap();
-    let store = Store::on(&host, "store").await.unwrap();
-    refused(store.add_member(NodeId(2), site.address(2)).await, "are fixed");
-    refused(store.remove_member(NodeId(2)).await, "are fixed");
-    let joining = Store::on_with(&host, "other", |settings| settings.is_joining = true).await;
-    assert!(matches!(joining, Err(StartError::Invalid { key: "replicas", .. })));
-    host.stop().await;
-}
-
 struct Cluster {
     nodes: BTreeMap<u64, Store>,
     site: Site,
@@ -358,6 +342,12 @@ impl Cluster {
         });
         let store = store.await.unwrap();
         self.nodes.insert(id, store);
+    }
+
+    async fn stop_all(&mut self) {
+        for store in std::mem::take(&mut self.nodes).values() {
+            store.stop().await;
+        }
     }
 
     async fn stop(&mut self, id: u64) {

@@ -11,7 +11,7 @@ use quorate::{Host, NodeId};
 use quorate_core::{Disk as _, Timer as _};
 
 use crate::server::notes::{Node, add, all, send};
-use crate::server::world::{World, config, config_among, first_config};
+use crate::server::world::{World, config, config_among};
 
 fn backup(world: &World, host: &Host) -> Result<Vec<u8>, AdminError> {
     let mut file = Vec::new();
@@ -159,7 +159,7 @@ fn a_restore_replaces_no_data_and_one_restored_host_is_an_old_copy() {
     // The consent holds for one start.
     world.crash(3);
     world.builder(config(3)).recover(None, &["notes"]).unwrap();
-    assert_eq!(world.disk(3, "_host").content("host.recover").unwrap(), b"notes loss\n");
+    assert_eq!(world.disk(3, "_host").content("host.recover").unwrap(), b"notes anew\n");
     let (third, notes) = world.start_notes(config(3));
     world.pass(5);
     assert!(world.part(&third, "notes").is_ready && notes.status().connected.len() == 2);
@@ -292,7 +292,7 @@ fn a_restored_node_serves_only_once_most_hosts_have_the_backup() {
         (host, node)
     };
     let world = World::new(23);
-    let former = [1, 2, 3].map(|id| start(&world, first_config(id)));
+    let former = [1, 2, 3].map(|id| start(&world, config(id)));
     world.pass(10);
     world.time.run(former[0].1.write(1)).unwrap();
     let file = backup(&world, &former[0].0).unwrap();

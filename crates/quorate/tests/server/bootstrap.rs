@@ -4,7 +4,7 @@ use quorate::host::{RequestError, StartError};
 use quorate::{Host, NodeId, Running};
 
 use crate::server::notes::{self, Node, add, all, send};
-use crate::server::world::{World, config, config_among, first_config};
+use crate::server::world::{World, config, config_among};
 
 /// Checks that the part acknowledges nothing, and that its error and its status have `text`.
 #[track_caller]
@@ -26,35 +26,6 @@ fn assert_reaches(world: &World, sender: &Node, receiver: &Node) {
     send(sender, receiver.status().node.0, "hello");
     world.pass(3);
     assert_eq!(world.time.run(all(receiver)).len(), before + 1);
-}
-
-#[test]
-fn empty_hosts_bootstrap_only_when_told_to_and_all_have_answered() {
-    let world = World::new(1);
-    let [_, (second, notes), _third] = [1, 2, 3].map(|id| world.start_notes(config(id)));
-    assert_held(&world, &second, ("notes", &notes), "set `bootstrap = true`");
-
-    world.crash(1);
-    world.crash(3);
-    let (first, first_notes) = world.start_notes(first_config(1));
-    assert_held(&world, &first, ("notes", &first_notes), "needs all hosts: start n3");
-
-    let _third = world.start_notes(config(3));
-    assert_reaches(&world, &first_notes, &notes);
-}
-
-#[test]
-fn hosts_that_all_bootstrap_agree_on_one_identity() {
-    for seed in 0..20 {
-        let world = World::new(seed);
-        let starts = [1, 2, 3].map(|id| world.builder(first_config(id)).start());
-        let hosts = world.time.run(futures::future::try_join_all(starts)).unwrap();
-        world.pass(5);
-
-        let identities: Vec<_> =
-            hosts.iter().map(|it| world.time.run(it.status()).identity).collect();
-        assert!(identities.iter().all(|it| it.is_some() && *it == identities[0]), "{identities:?}");
-    }
 }
 
 #[test]
@@ -92,25 +63,24 @@ fn an_added_part_waits_for_all_members_but_not_for_their_programs() {
 fn a_part_whose_directories_are_all_lost_begins_anew_only_with_consent() {
     let world = World::new(4);
     let _former = world.bootstrap();
-    // Only host 3 still knows of the part, and `bootstrap` was left in all files.
+    // Only host 3 still knows of the part.
     world.lose(1, &["notes", "_host"]);
     world.lose(2, &["notes", "_host"]);
     world.lose(3, &["notes"]);
-    let hosts = [1, 2, 3].map(|id| world.start_notes(first_config(id)));
+    let hosts = [1, 2, 3].map(|id| world.start_notes(config(id)));
     for (host, notes) in &hosts {
         assert_held(&world, host, ("notes", notes), "no reachable host has its data");
     }
 
     // The held part has made files, which a restart must not take for data.
     world.crash(1);
-    let (host, notes) = world.start_notes(first_config(1));
+    let (host, notes) = world.start_notes(config(1));
     assert_held(&world, &host, ("notes", &notes), "no reachable host has its data");
     assert!(notes.status().connected.is_empty());
 
     world.crash(1);
-    let mut settings = config(1);
-    settings.parts.entry("notes".into()).or_default().bootstrap = true;
-    assert_reaches(&world, &world.start_notes(settings).1, &hosts[1].1);
+    world.builder(config(1)).recover(None, &["notes"]).unwrap();
+    assert_reaches(&world, &world.start_notes(config(1)).1, &hosts[1].1);
 }
 
 #[test]
@@ -120,6 +90,8 @@ fn a_machine_is_replaced_under_its_id_and_a_new_id_is_refused() {
     world.lose(3, &["notes", "_host"]);
 
     let (fourth, outsider) = world.start_notes(config_among(4, &[1, 2, 4]));
+    world.time.run(hosts[0].0.add(NodeId(4), "10.0.0.4:7100")).unwrap();
+    world.pass(1);
     let error = world.time.run(add(&outsider, "lost")).unwrap_err().to_string();
     assert!(error.contains("fixed as n1, n2, n3, without n4"), "{error}");
     assert!(world.part(&fourth, "notes").is_ready);
@@ -127,6 +99,7 @@ fn a_machine_is_replaced_under_its_id_and_a_new_id_is_refused() {
     let mut moved = config_among(3, &[1, 2, 3, 4]);
     moved.peers.insert(NodeId(3), "10.0.0.3:7999".into());
     let (third, notes) = world.start_notes(moved);
+    world.time.run(hosts[0].0.add(NodeId(3), "10.0.0.3:7999")).unwrap();
     assert_reaches(&world, &hosts[0].1, &notes);
     assert_eq!(world.part(&third, "notes").members, [1, 2, 3].map(NodeId).into());
 }
@@ -162,9 +135,13 @@ fn a_name_with_another_kind_at_a_peer_stays_held() {
 #[test]
 fn a_single_host_refuses_an_empty_directory_at_once() {
     let world = World::new(8);
+    let (_, notes) = world.start_notes(config_among(1, &[1]));
+    world.time.run(add(&notes, "tea")).unwrap();
+    world.lose(1, &["notes"]);
+
     let host = world.start(config_among(1, &[1]));
     let error = world.open(&host, "notes").unwrap_err();
-    assert!(matches!(&error, StartError::Part { reason, .. } if reason.contains("bootstrap")));
+    assert!(matches!(&error, StartError::Part { reason, .. } if reason.contains("recover")));
     assert_eq!(world.disk(1, "notes").count_changes(), 0);
 }
 
@@ -173,9 +150,10 @@ fn a_host_of_another_deployment_is_ignored_and_named() {
     let world = World::new(9);
     let hosts = world.bootstrap();
     world.lose(3, &["notes", "_host"]);
-    let mut alone = config_among(3, &[3]);
-    alone.bootstrap = true;
-    let _foreign = world.open(&world.start(alone), "added").unwrap();
+    let alone = config_among(3, &[3]);
+    let foreign = world.start(alone);
+    world.time.run(foreign.init()).unwrap();
+    let _foreign = world.open(&foreign, "added").unwrap();
     world.pass(10);
 
     let added = world.open(&hosts[0].0, "added").unwrap();
@@ -189,8 +167,8 @@ fn a_host_of_another_deployment_is_ignored_and_named() {
 fn parts_share_a_plain_transport() {
     let world = World::new(10);
     let hosts = [1, 2, 3].map(|id| {
-        let builder = world.builder(first_config(id)).transport(world.network.join(NodeId(id)));
-        let host = world.time.run(builder.start()).unwrap();
+        let builder = world.builder(config(id)).transport(world.network.join(NodeId(id)));
+        let host = world.start_with(builder);
         ["notes", "added"].map(|name| world.open(&host, name).unwrap())
     });
     assert_reaches(&world, &hosts[0][1], &hosts[2][1]);
@@ -239,7 +217,7 @@ fn a_part_can_be_opened_again_wherever_its_first_opening_was_dropped() {
 #[test]
 fn the_full_disk_of_a_held_part_holds_no_other_part() {
     let world = World::new(13);
-    let (host, notes) = world.start_notes(first_config(1));
+    let (host, notes) = world.start_notes(config(1));
     let full = world.open(&host, "full").unwrap();
     world.disk(1, "full").set_capacity(0);
 
@@ -292,17 +270,4 @@ fn a_renamed_part_is_held_until_the_former_one_is_opened_or_retired() {
     let _notes = hosts.each_ref().map(|(host, _)| world.open(host, "notes").unwrap());
     world.pass(20);
     assert!(world.part(&hosts[0].0, "memos").is_ready);
-}
-
-#[test]
-fn bootstrap_draws_a_warning_from_the_second_start_on() {
-    let world = World::new(31);
-    let _peers = [2, 3].map(|id| world.start(first_config(id)));
-    for is_reported in [false, true] {
-        let host = world.start(first_config(1));
-        world.pass(12);
-        let status = world.time.run(host.status()).to_string();
-        assert_eq!(status.contains("is for the first start"), is_reported, "{status}");
-        world.crash(1);
-    }
 }

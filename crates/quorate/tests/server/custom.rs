@@ -12,7 +12,7 @@ use quorate_harness::Site;
 use quorate_harness::wait_async::until;
 use quorate_transport::rpc;
 
-use crate::server::site::host_config;
+use crate::server::site::node_config;
 use crate::server::tls::{Authority, authority, issue};
 
 /// Remembers the changes that it is asked for.
@@ -36,7 +36,7 @@ impl Operable for Logs {
 }
 
 async fn start(site: &Site, id: u64, authority: &Authority, logs: Logs) -> (Host, CustomPart) {
-    let mut config = host_config(site, id, &[1, 2]);
+    let mut config = node_config(site, id, &[1, 2]);
     config.tls = Some(issue(&config.data, authority, &[&format!("n{id}"), "node"]));
     let host = Host::start(config).await.unwrap();
     let part = CustomPart::on(&host, "logs", logs).await.unwrap();

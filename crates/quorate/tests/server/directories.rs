@@ -1,8 +1,7 @@
 //! Starts on right, wrong and damaged directories.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use quorate::host::{Config, StartError};
 use quorate::{NodeId, Running};
@@ -10,12 +9,8 @@ use quorate_harness::Site;
 use quorate_harness::wait_async::until;
 
 use crate::server::notes::{add, all, build, start};
-use crate::server::site::node_config;
-
-fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let paths = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
-    paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
-}
+use crate::server::site::{accept_loss, node_config, part_of};
+use crate::site::files;
 
 #[tokio::test]
 async fn a_node_starts_again_at_once_with_its_records_and_another_seed() {
@@ -38,27 +33,14 @@ async fn a_node_starts_again_at_once_with_its_records_and_another_seed() {
 }
 
 #[tokio::test]
-async fn a_node_that_may_create_no_directory_starts_only_on_its_own() {
-    let site = Site::new();
-    let mut config = node_config(&site, 1, &[1]);
-    config.creates_directory = false;
-    assert!(matches!(start(config.clone()).await, Err(StartError::NoData { .. })));
-    assert!(!config.data.exists());
-    fs::create_dir(&config.data).unwrap();
-    assert!(matches!(start(config.clone()).await, Err(StartError::NoData { .. })));
-    assert_eq!(files(&config.data), [].into());
-
-    add(&start(node_config(&site, 1, &[1])).await.unwrap(), "tea").await.unwrap();
-    assert_eq!(all(&start(config).await.unwrap()).await.len(), 1);
-}
-
-#[tokio::test]
 async fn the_directory_of_another_owner_is_refused_and_unchanged() {
     let site = Site::new();
     let own = node_config(&site, 1, &[1]);
-    add(&start(own.clone()).await.unwrap(), "tea").await.unwrap();
+    let node = start(own.clone()).await.unwrap();
+    add(&node, "tea").await.unwrap();
+    node.stop().await;
     let before = files(&own.data);
-    assert_eq!(before[&own.data.join("NODE")], b"n1 notes default\n");
+    assert_eq!(before[&part_of(&own).join("NODE")], b"n1 notes default\n");
 
     for (id, protocol, cluster) in [(2, "notes", "default"), (1, "x", "default"), (1, "notes", "x")]
     {
@@ -66,7 +48,10 @@ async fn the_directory_of_another_owner_is_refused_and_unchanged() {
         config.data = own.data.clone();
         config.cluster = cluster.to_owned();
         let refused = Running::start(config, protocol, build).await;
-        assert!(matches!(refused, Err(StartError::OtherOwner { .. })), "{refused:?}");
+        assert!(
+            matches!(refused, Err(StartError::OtherOwner { .. } | StartError::Part { .. })),
+            "{refused:?}"
+        );
         assert_eq!(files(&own.data), before);
     }
 }
@@ -76,16 +61,16 @@ async fn an_operator_names_the_owner_of_a_bare_log() {
     let site = Site::new();
     let config = node_config(&site, 1, &[1]);
     add(&start(config.clone()).await.unwrap(), "tea").await.unwrap();
-    fs::remove_file(config.data.join("NODE")).unwrap();
+    fs::remove_file(part_of(&config).join("NODE")).unwrap();
     assert!(matches!(start(config.clone()).await, Err(StartError::NoOwner { .. })));
 
     let text = "\u{feff}n1\u{a0}notes  default\r\n";
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    fs::write(config.data.join("NODE"), utf16).unwrap();
+    fs::write(part_of(&config).join("NODE"), utf16).unwrap();
     let error = format!("{:?}", start(config.clone()).await.unwrap_err());
     assert!(error.contains("save it as UTF-8"), "{error}");
 
-    fs::write(config.data.join("NODE"), text).unwrap();
+    fs::write(part_of(&config).join("NODE"), text).unwrap();
     assert_eq!(all(&start(config.clone()).await.unwrap()).await, ["tea"]);
 }
 
@@ -94,10 +79,11 @@ async fn a_log_inside_the_directory_of_this_node_is_not_offered_for_adoption() {
     let site = Site::new();
     let outer = node_config(&site, 1, &[1]);
     let mut inner = outer.clone();
-    inner.data = outer.data.join("roles");
-    add(&start(outer).await.unwrap(), "tea").await.unwrap();
-    add(&start(inner.clone()).await.unwrap(), "milk").await.unwrap();
-    fs::remove_file(inner.data.join("NODE")).unwrap();
+    inner.data = part_of(&outer).join("roles");
+    add(&start(outer.clone()).await.unwrap(), "tea").await.unwrap();
+    let segment = "00000000000000000001.wal";
+    fs::create_dir(&inner.data).unwrap();
+    fs::copy(part_of(&outer).join(segment), inner.data.join(segment)).unwrap();
     let refused = start(inner).await.unwrap_err();
     assert!(refused.to_string().contains("use its parent"), "{refused}");
 }
@@ -112,7 +98,7 @@ async fn a_running_node_reports_that_its_directory_is_gone() {
     let is_reported = || node.status().warnings.concat().contains("directory was deleted");
 
     // An interrupted `rm -r` may take the file that names the owner, and leave the log.
-    for lost in [config.data.clone(), config.data.join("NODE")] {
+    for lost in [config.data.clone(), part_of(&config).join("NODE")] {
         fs::rename(&lost, &away).unwrap();
         until(async || is_reported()).await;
         fs::rename(&away, &lost).unwrap();
@@ -138,7 +124,7 @@ async fn a_directory_and_a_port_have_one_node() {
 async fn a_lost_last_record_needs_the_consent_of_the_operator() {
     let site = Site::new();
     for has_mark in [true, false] {
-        let mut config = node_config(&site, 1, &[1]);
+        let config = node_config(&site, 1, &[1]);
         let node = start(config.clone()).await.unwrap();
         add(&node, "tea").await.unwrap();
         add(&node, "promise").await.unwrap();
@@ -150,7 +136,7 @@ async fn a_lost_last_record_needs_the_consent_of_the_operator() {
             log.truncate(at);
         } else {
             log[at] ^= 1;
-            fs::remove_file(config.data.join("MARK")).unwrap();
+            fs::remove_file(part_of(&config).join("MARK")).unwrap();
         }
         fs::write(path, log).unwrap();
 
@@ -164,13 +150,15 @@ async fn a_lost_last_record_needs_the_consent_of_the_operator() {
                 other => panic!("{other:?}"),
             }
         }
-        config.accept_lost_records = true;
+        accept_loss(&config);
         let node = start(config).await.unwrap();
         // The corrupt file is set aside, which has its own warning.
-        assert_eq!(node.status().warnings.len(), if has_mark { 1 } else { 2 });
+        assert_eq!(node.status().warnings.len(), usize::from(!has_mark));
         assert_eq!(add(&node, "milk").await, Ok(2));
         node.stop().await;
-        assert_eq!(all(&start(node_config(&site, 1, &[1])).await.unwrap()).await, ["tea", "milk"]);
+        let node = start(node_config(&site, 1, &[1])).await.unwrap();
+        assert_eq!(all(&node).await, ["tea", "milk"]);
+        node.stop().await;
         site.empty(1);
     }
 }
@@ -179,7 +167,9 @@ async fn a_lost_last_record_needs_the_consent_of_the_operator() {
 async fn a_directory_without_its_segments_is_not_taken_for_a_new_one() {
     let site = Site::new();
     let config = node_config(&site, 1, &[1]);
-    add(&start(config.clone()).await.unwrap(), "tea").await.unwrap();
+    let node = start(config.clone()).await.unwrap();
+    add(&node, "tea").await.unwrap();
+    node.stop().await;
     for path in files(&config.data).into_keys() {
         if path.extension().is_some_and(|it| it == "wal") {
             fs::remove_file(path).unwrap();

@@ -1,8 +1,10 @@
 //! The typed handles of other crates as parts.
 
 mod accidents;
+mod copies;
 mod members;
 mod real_time;
+mod refusals;
 mod rejoin;
 mod sagas;
 #[cfg(feature = "toml")]
@@ -27,7 +29,7 @@ use quorate_transactions::saga::{self, Definition, SagaId, Sagas};
 use quorate_wal::RecordStore;
 use serde::{Deserialize, Serialize};
 
-use crate::server::world::{World, config, first_config};
+use crate::server::world::{World, config};
 
 /// A host with one part of each kind.
 struct Service {
@@ -73,7 +75,7 @@ impl Service {
 
     fn build(world: &World, builder: HostBuilder) -> Self {
         // The box needs a future that is `Send`.
-        world.time.run(Self::on(world.time.run(builder.start()).unwrap()).boxed())
+        world.time.run(Self::on(world.start_with(builder)).boxed())
     }
 
     fn start(world: &World, config: HostConfig) -> Self {
@@ -108,7 +110,7 @@ fn trips() -> saga::Config {
 }
 
 fn bootstrap(world: &World) -> [Service; 3] {
-    let services = [1, 2, 3].map(|id| Service::start(world, first_config(id)));
+    let services = [1, 2, 3].map(|id| Service::start(world, config(id)));
     world.pass(10);
     world.time.run(write(&services, 1));
     world.pass(3);
@@ -186,7 +188,7 @@ fn all_kinds_run_on_a_transport_and_a_storage_of_the_user() {
                 RecordStore::open_inline(disks[name].clone(), quorate_wal::Config::default());
             Ok(opened.unwrap().0)
         };
-        let builder = world.builder(first_config(id)).transport(world.network.join(NodeId(id)));
+        let builder = world.builder(config(id)).transport(world.network.join(NodeId(id)));
         Service::build(&world, builder.storage(open))
     };
     let mut services = [1, 2, 3].map(start);
@@ -212,7 +214,7 @@ fn an_authority_is_asked_only_after_the_release() {
             _ = roles.compare_and_set(proposed);
             std::future::ready(Ok::<_, String>(roles.clone()))
         };
-        let host = world.start(first_config(id));
+        let host = world.start(config(id));
         world.time.run(Replica::on_with_authority(&host, "log", |_| {}, authority).boxed()).unwrap()
     };
     let first = start(1);

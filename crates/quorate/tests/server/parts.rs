@@ -3,15 +3,34 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 
 use quorate::host::StartError;
-use quorate::{Host, Running};
+use quorate::{Host, Node, Running};
 use quorate_harness::Site;
 use quorate_harness::wait_async::until;
 
 use crate::server::notes::{self, add, all, open, send};
-use crate::server::site::{host_config, node_config};
+use crate::server::site::node_config;
+use crate::site::Words;
+
+#[tokio::test]
+async fn a_stopped_host_lets_go_of_its_disks() {
+    let site = Site::new();
+    let token = Arc::new(());
+    let held = Arc::clone(&token);
+    let disks = move |_: &str| {
+        let _held = &held;
+        Ok(quorate_sim::Disk::new())
+    };
+    let host = Host::builder(node_config(&site, 1, &[1])).disks(disks).start().await.unwrap();
+    let words = Node::<Words>::on(&host, "words").await.unwrap();
+    words.write("tea".to_owned()).await.unwrap();
+
+    host.stop().await;
+    drop((host, words));
+    until(async || Arc::strong_count(&token) == 1).await;
+}
 
 /// Returns all entries below `directory`, with the content of the files.
 fn tree(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -44,7 +63,7 @@ fn local_hosts_need_no_tokio_and_start_again_right_after_their_drop() {
 #[tokio::test]
 async fn a_wrong_name_or_directory_is_refused_and_nothing_changes() {
     let site = Site::new();
-    let mut config = host_config(&site, 1, &[1]);
+    let mut config = node_config(&site, 1, &[1]);
     config.parts.entry("alias".into()).or_default().data = Some(config.data.join("notes"));
     let host = Host::start(config.clone()).await.unwrap();
     let first = open(&host, "notes").await.unwrap();
@@ -58,14 +77,12 @@ async fn a_wrong_name_or_directory_is_refused_and_nothing_changes() {
     let error = Running::on(&host, "notes", "diary", notes::build).await.unwrap_err();
     assert!(error.to_string().contains("has the data of a `notes`"), "{error}");
 
-    let mut second = host_config(&site, 2, &[2]);
+    let mut second = node_config(&site, 2, &[2]);
     second.data = config.data.clone();
     assert!(matches!(Host::start(second.clone()).await, Err(StartError::OtherOwner { .. })));
     second.data.push("notes");
     assert!(matches!(Host::start(second).await, Err(StartError::Invalid { key: "data", .. })));
     host.stop().await;
-    let standalone = notes::start(node_config(&site, 1, &[1])).await;
-    assert!(matches!(standalone, Err(StartError::OtherOwner { .. })));
     assert_eq!(tree(&config.data), before);
 
     let warnings = Host::start(config).await.unwrap().status().await.warnings.join("\n");
@@ -78,7 +95,7 @@ async fn a_wrong_name_or_directory_is_refused_and_nothing_changes() {
 #[tokio::test]
 async fn a_port_beyond_loopback_needs_tls_or_trust() {
     let site = Site::new();
-    let mut config = host_config(&site, 1, &[1]);
+    let mut config = node_config(&site, 1, &[1]);
     config.listen = Some("0.0.0.0:0".into());
     assert!(matches!(Host::start(config).await, Err(StartError::Invalid { key: "tls", .. })));
     assert!(!site.directory(1).exists());

@@ -5,12 +5,10 @@ use std::fs;
 use quorate::host::StartError;
 use quorate::{NodeId, Running};
 use quorate_harness::Site;
-use quorate_harness::wait_async::{ends, until};
-use tokio::io::AsyncReadExt as _;
-use tokio::net::TcpListener;
+use quorate_harness::wait_async::until;
 
 use crate::server::notes::{Node, all, build, send, start};
-use crate::server::site::node_config;
+use crate::server::site::{accept_loss, node_config};
 
 pub(crate) async fn until_reason(node: &Node, peer: u64, text: &str) {
     let reason = || node.status().unreachable.remove(&NodeId(peer)).unwrap_or_default();
@@ -21,22 +19,18 @@ pub(crate) async fn until_reason(node: &Node, peer: u64, text: &str) {
 async fn the_status_says_why_a_peer_gets_no_message() {
     let site = Site::new();
     let first = start(node_config(&site, 1, &[1, 2])).await.unwrap();
+    let second = start(node_config(&site, 2, &[1, 2])).await.unwrap();
+    until(async || first.status().to_string() == "n1 reaches 1 of 1 peers").await;
+    second.stop().await;
     until_reason(&first, 2, "cannot connect to").await;
 
-    let mut foreign = node_config(&site, 2, &[1, 2]);
-    foreign.cluster = "staging".to_owned();
-    for (config, reason) in
-        [(foreign, "`notes staging`"), (node_config(&site, 2, &[2]), "among its")]
-    {
-        let second = start(config).await.unwrap();
-        send(&first, 2, "lost");
-        until(async || second.status().refused_connections > 0 || !all(&second).await.is_empty())
-            .await;
-        assert!(all(&second).await.is_empty());
-        until_reason(&first, 2, reason).await;
-        second.stop().await;
-        site.empty(2);
-    }
+    let mut foreign = node_config(&site, 2, &[2]);
+    foreign.data.set_extension("foreign");
+    let stranger = start(foreign).await.unwrap();
+    send(&first, 2, "lost");
+    until_reason(&first, 2, "belongs to another cluster").await;
+    assert!(all(&stranger).await.is_empty());
+    stranger.stop().await;
 
     let second = start(node_config(&site, 2, &[1, 2])).await.unwrap();
     until(async || {
@@ -46,23 +40,11 @@ async fn the_status_says_why_a_peer_gets_no_message() {
     .await;
 }
 
-/// With another number in the hello, old and new nodes would refuse each other.
-#[tokio::test]
-async fn the_hello_keeps_its_number() {
-    let site = Site::new();
-    let listener = TcpListener::bind(site.address(2)).await.unwrap();
-    let node = start(node_config(&site, 1, &[1, 2])).await.unwrap();
-    send(&node, 2, "tea");
-    let (mut connection, _) = ends(listener.accept()).await.unwrap();
-    let mut frame = [0; 64];
-    ends(connection.read_exact(&mut frame)).await.unwrap();
-    let hello = frame.windows(24).find(|bytes| bytes.starts_with(b"QRT1"));
-    assert_eq!(hello.unwrap(), b"QRT1\x02\x02\0\0\x01\0\0\0\0\0\0\0quorhst1");
-}
-
 async fn start_pinned(site: &Site, id: u64, accepts: bool) -> Result<Node, StartError> {
-    let mut config = node_config(site, id, &[1, 2]);
-    config.accept_lost_records = accepts;
+    let config = node_config(site, id, &[1, 2]);
+    if accepts {
+        accept_loss(&config);
+    }
     Running::start(config, "notes", |boot| {
         boot.pin_directories()?;
         build(boot)
@@ -78,6 +60,7 @@ async fn check_meeting(site: &Site, is_admitted: bool) {
     until(async || is_told() || !first.status().connected.is_empty()).await;
     let status = first.status().to_string();
     assert_eq!(status.contains("another directory than before"), !is_admitted, "{status}");
+    tokio::join!(first.stop(), second.stop());
 }
 
 #[tokio::test]
@@ -97,7 +80,7 @@ async fn a_pinned_directory_is_replaced_only_with_consent() {
     fs::rename(&former, &data).unwrap();
     check_meeting(&site, false).await;
 
-    fs::write(data.join("PEERS"), "2 x").unwrap();
+    fs::write(data.join("main/PEERS"), "2 x").unwrap();
     let error = start_pinned(&site, 2, false).await.unwrap_err();
     assert!(format!("{error:?}").contains("PEERS is corrupt"), "{error:?}");
 }

@@ -6,7 +6,7 @@ use quorate_core::Runtime as _;
 use quorate_sim::ByteStream;
 
 use crate::server::notes::{all, send};
-use crate::server::world::{World, config, first_config};
+use crate::server::world::{World, config};
 
 fn connect(world: &World) -> ByteStream {
     world.time.run(world.network.runtime(NodeId(5)).connect("10.0.0.1:7100")).unwrap()
@@ -17,13 +17,17 @@ fn each_preamble_gets_its_answer_and_refusals_are_counted() {
     let world = World::new(1);
     let hosts = world.bootstrap();
     let refused = || world.time.run(hosts[0].0.status()).refused;
-    let long = [&b"QRTH\x01\x01\xff"[..], &[b'a'; 255]].concat();
-    let cases: [(&[u8], u8); 7] = [
-        (b"QRTH\x01\x01\x05notes", 0),
-        (b"QRTH\x01\x00\x00", 0),
-        (b"QRTH\x01\x01\x05other", 1),
-        (b"QRTH\x01\x02\x05notes", 1),
-        (b"QRTH\x02\x01\x05notes", 3),
+    let identity = world.time.run(hosts[0].0.status()).identity.unwrap().to_le_bytes();
+    let of_member = |head: &[u8]| [head, &identity].concat();
+    let of_stranger = |head: &[u8]| [head, &[0; 8]].concat();
+    let long = [&b"QRTH\x02\x01\xff"[..], &[b'a'; 255]].concat();
+    let cases: [(&[u8], u8); 8] = [
+        (&of_member(b"QRTH\x02\x01\x05notes"), 0),
+        (&of_stranger(b"QRTH\x02\x01\x05notes"), 4),
+        (&of_stranger(b"QRTH\x02\x00\x00"), 0),
+        (&of_member(b"QRTH\x02\x01\x05other"), 1),
+        (&of_stranger(b"QRTH\x02\x02\x05notes"), 1),
+        (b"QRTH\x01\x01\x05notes", 3),
         (&long, 3),
         (b"GET / HTTP/1.1\r\nHost: shop\r\n\r\n", 3),
     ];
@@ -89,8 +93,8 @@ fn a_connection_that_is_redirected_to_another_part_is_refused() {
         }
     });
 
-    let others = [2, 3].map(|id| world.start(first_config(id)));
-    let mut settings = first_config(1);
+    let others = [2, 3].map(|id| world.start(config(id)));
+    let mut settings = config(1);
     settings.peers.insert(NodeId(2), address.to_string());
     let sender = world.open(&world.start(settings), "aaaaa").unwrap();
     let other = world.open(&others[0], "bbbbb").unwrap();

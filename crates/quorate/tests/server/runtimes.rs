@@ -12,7 +12,7 @@ use quorate_harness::wait_async::until;
 use quorate_transport::Tokio;
 
 use crate::server::notes::{add, open};
-use crate::server::site::host_config;
+use crate::server::site::node_config;
 
 /// Tokio, with a `connect` that can be made to panic.
 #[derive(Clone, Default)]
@@ -56,9 +56,9 @@ impl Runtime for Faulty {
 async fn a_part_fails_if_its_sockets_panic() {
     let site = Site::new();
     let runtime = Faulty::default();
-    let builder = Host::builder(host_config(&site, 1, &[1, 2])).runtime(runtime.clone());
+    let builder = Host::builder(node_config(&site, 1, &[1, 2])).runtime(runtime.clone());
     let host = builder.start().await.unwrap();
-    let peer = Host::start(host_config(&site, 2, &[1, 2])).await.unwrap();
+    let peer = Host::start(node_config(&site, 2, &[1, 2])).await.unwrap();
     let notes = open(&host, "notes").await.unwrap();
     until(async || add(&notes, "served").await.is_ok()).await;
 

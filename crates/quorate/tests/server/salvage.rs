@@ -9,7 +9,7 @@ use quorate_wal::data_dir::DataDir;
 use quorate_wal::{Index, Wal};
 
 use crate::server::notes::{add, all, start};
-use crate::server::site::node_config;
+use crate::server::site::{accept_loss, node_config, part_of};
 
 #[tokio::test]
 async fn a_damaged_log_keeps_its_readable_records_and_lists_the_others() {
@@ -24,8 +24,8 @@ async fn a_damaged_log_keeps_its_readable_records_and_lists_the_others() {
     for (damage, kept, lost) in cases {
         let site = Site::new();
         let config = with_three_segments(&site).await;
-        damage(&config.data);
-        let first = fs::read(segment(&config.data, 1)).unwrap();
+        damage(&part_of(&config));
+        let first = fs::read(segment(&part_of(&config), 1)).unwrap();
         let refused = start(config.clone()).await.unwrap_err();
         assert!(matches!(refused, StartError::Damaged { .. }), "{refused:?}");
 
@@ -35,7 +35,7 @@ async fn a_damaged_log_keeps_its_readable_records_and_lists_the_others() {
         node.stop().await;
         assert_eq!(initials(config.clone()).await, format!("{kept}z"));
 
-        let place = config.data.join("damaged-1");
+        let place = part_of(&config).join("damaged-1");
         assert!(fs::read_to_string(place.join("LOST")).unwrap().contains(lost));
         assert!(fs::read(segment(&place, 1)).unwrap() == first);
     }
@@ -45,12 +45,12 @@ async fn a_damaged_log_keeps_its_readable_records_and_lists_the_others() {
 async fn a_corrupt_record_that_is_obsolete_does_not_block_a_salvage() {
     let site = Site::new();
     let config = with_three_segments(&site).await;
-    let files = DataDir::create(&config.data).unwrap();
+    let files = DataDir::create(&part_of(&config)).unwrap();
     let (log, _) =
         Wal::open_on(files.place().open().unwrap(), quorate_wal::Config::default()).unwrap();
     log.truncate_prefix(Index(6)).unwrap();
     log.close().unwrap();
-    flip(&segment(&config.data, 3), "e", 0);
+    flip(&segment(&part_of(&config), 3), "e", 0);
 
     assert!(matches!(start(config.clone()).await, Err(StartError::Damaged { .. })));
     assert_eq!(initials(consenting(&config)).await, "f");
@@ -62,14 +62,14 @@ async fn a_missing_last_segment_is_named_and_listed_although_the_first_is_gone_t
     let site = Site::new();
     let config = with_three_segments(&site).await;
     for number in [1, 3] {
-        fs::remove_file(segment(&config.data, number)).unwrap();
+        fs::remove_file(segment(&part_of(&config), number)).unwrap();
     }
     let refused = start(config.clone()).await.unwrap_err();
     assert!(format!("{refused:?}").contains("sequence: 3"), "{refused:?}");
 
     let node = start(consenting(&config)).await.unwrap();
     assert!(node.status().warnings.concat().contains("at least the newest 2"));
-    let lost = fs::read_to_string(config.data.join("damaged-1/LOST")).unwrap();
+    let lost = fs::read_to_string(part_of(&config).join("damaged-1/LOST")).unwrap();
     assert!(lost.contains("records 5 to 6"), "{lost}");
 }
 
@@ -78,13 +78,13 @@ async fn an_interrupted_salvage_continues_and_still_needs_consent() {
     for undone in 0.. {
         let site = Site::new();
         let config = with_three_segments(&site).await;
-        flip(&segment(&config.data, 1), "a", 0);
-        let damaged = fs::read(segment(&config.data, 1)).unwrap();
-        let files = DataDir::create(&config.data).unwrap();
+        flip(&segment(&part_of(&config), 1), "a", 0);
+        let damaged = fs::read(segment(&part_of(&config), 1)).unwrap();
+        let files = DataDir::create(&part_of(&config)).unwrap();
         files.salvage(&quorate_wal::Config::default()).unwrap().unwrap();
 
-        let renames = renames_of_salvage(&config.data);
-        fs::create_dir(config.data.join("damaged-1/new")).unwrap();
+        let renames = renames_of_salvage(&part_of(&config));
+        fs::create_dir(part_of(&config).join("damaged-1/new")).unwrap();
         for (from, to) in renames.iter().rev().take(undone) {
             fs::rename(to, from).unwrap();
         }
@@ -92,7 +92,7 @@ async fn an_interrupted_salvage_continues_and_still_needs_consent() {
         let refused = start(config.clone()).await.unwrap_err();
         assert!(refused.to_string().contains("accept_lost_records"), "{undone}: {refused:?}");
         assert_eq!(initials(consenting(&config)).await, "bcdef");
-        assert!(fs::read(segment(&config.data.join("damaged-1"), 1)).unwrap() == damaged);
+        assert!(fs::read(segment(&part_of(&config).join("damaged-1"), 1)).unwrap() == damaged);
         if undone == renames.len() {
             return;
         }
@@ -130,9 +130,8 @@ async fn initials(config: Config) -> String {
 }
 
 fn consenting(config: &Config) -> Config {
-    let mut config = config.clone();
-    config.accept_lost_records = true;
-    config
+    accept_loss(config);
+    config.clone()
 }
 
 fn segment(directory: &Path, number: u64) -> PathBuf {

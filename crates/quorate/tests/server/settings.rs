@@ -6,7 +6,7 @@ use quorate::{Host, HostConfig, NodeId};
 
 use crate::server::notes::open;
 
-const HEAD: &str = "node = 1\ndata = \"data\"\npeers = { 1 = \"127.0.0.1:0\" }\nbootstrap = true\n";
+const HEAD: &str = "node = 1\ndata = \"data\"\npeers = { 1 = \"127.0.0.1:0\" }\n\n";
 
 #[tokio::test]
 async fn a_part_has_its_table_and_each_mistake_names_its_line() {
@@ -31,6 +31,7 @@ async fn a_part_has_its_table_and_each_mistake_names_its_line() {
     let config = read(tables).unwrap();
     assert_eq!(config.parts["notes"].members, Some([NodeId(1)].into()));
     let host = Host::start(config).await.unwrap();
+    host.init().await.unwrap();
     open(&host, "notes").await.unwrap();
     assert_eq!(fs::read(directory.path().join("old/PART")).unwrap(), b"1 notes notes 1 active\n");
 

@@ -12,7 +12,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 
 use crate::server::notes::{all, send, start};
 use crate::server::site::node_config;
-use crate::server::world::{World, first_config};
+use crate::server::world::{World, config};
 
 pub(crate) type Authority = CertifiedIssuer<'static, KeyPair>;
 
@@ -24,7 +24,7 @@ pub(crate) fn authority() -> Authority {
 
 /// Writes the files of `config`, with a certificate for the node `name`.
 fn secured(mut config: Config, authority: &Authority, name: &str) -> Config {
-    config.tls = Some(issue(&config.data, authority, &[name]));
+    config.tls = Some(issue(&config.data, authority, &[name, "node"]));
     config
 }
 
@@ -48,6 +48,10 @@ async fn only_a_peer_with_its_own_certificate_is_heard() {
     let ours = authority();
     let first = start(secured(node_config(&site, 1, &[1, 2]), &ours, "n1")).await.unwrap();
     let plain = node_config(&site, 2, &[1, 2]);
+    let founder = start(secured(plain.clone(), &ours, "n2")).await.unwrap();
+    tokio::join!(all(&first), all(&founder));
+    founder.stop().await;
+
     let borrowed = start(secured(plain.clone(), &ours, "n1")).await;
     assert!(matches!(borrowed, Err(StartError::Invalid { key: "tls.certificate", .. })));
 
@@ -91,13 +95,13 @@ fn a_transport_of_the_user_admits_only_hosts_of_the_same_authority() {
     let world = World::new(1);
     let start_host = |id: u64, authority: &Authority| {
         let name = format!("n{id}");
-        let mut config = first_config(id);
+        let mut config = config(id);
         let mut tls = issue(&directory.path().join(&name), authority, &[&name, "node"]);
         tls.reload_interval = Duration::MAX;
         config.tls = Some(tls);
 
         let builder = world.builder(config).transport(world.network.join(NodeId(id)));
-        let host = world.time.run(builder.start()).unwrap();
+        let host = world.start_with(builder);
         world.open(&host, "notes").unwrap()
     };
 

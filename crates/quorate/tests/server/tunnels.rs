@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::{Server, TcpIncoming};
 
 use crate::server::notes::{Node, add, all, open, send};
-use crate::server::site::host_config;
+use crate::server::site::node_config;
 use crate::server::tls::{Authority, authority, issue};
 
 fn url(site: &Site, scheme: &str, id: u64) -> String {
@@ -22,7 +22,7 @@ fn url(site: &Site, scheme: &str, id: u64) -> String {
 }
 
 fn config(site: &Site, scheme: &str, id: u64) -> HostConfig {
-    let mut config = host_config(site, id, &[]);
+    let mut config = node_config(site, id, &[]);
     config.peers = [1, 2].map(|peer| (NodeId(peer), url(site, scheme, peer))).into();
     config
 }

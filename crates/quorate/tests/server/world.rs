@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::host::{HostBuilder, PartStatus, StartError};
 use quorate::{Host, HostConfig, NodeId};
-use quorate_core::Timer as _;
-use quorate_sim::{Disk, Knobs, Network, VirtualTime};
+use quorate_core::{Runtime as _, Timer as _};
+use quorate_sim::{Disk, Knobs, Network, VirtualTime, VirtualTimer};
 
 use crate::server::notes::{self, Node};
 
@@ -16,6 +17,8 @@ pub(crate) struct World {
     pub(crate) time: VirtualTime,
     pub(crate) network: Network,
     disks: Arc<Mutex<BTreeMap<(u64, String), Disk>>>,
+    /// Whether the operator is done with `init`.
+    pub(crate) is_founded: Arc<AtomicBool>,
 }
 
 impl World {
@@ -26,11 +29,16 @@ impl World {
     pub(crate) fn with_knobs(seed: u64, knobs: &Knobs) -> Self {
         let time = VirtualTime::new();
         let network = Network::new(&time, 5, seed, knobs);
-        Self { time, network, disks: Arc::default() }
+        Self { time, network, disks: Arc::default(), is_founded: Arc::default() }
     }
 
     pub(crate) fn builder(&self, config: HostConfig) -> HostBuilder {
-        let node = config.node;
+        self.builder_on(config.node.0, config)
+    }
+
+    /// Like `builder`, with the address and the disks of `machine`.
+    pub(crate) fn builder_on(&self, machine: u64, config: HostConfig) -> HostBuilder {
+        let node = NodeId(machine);
         let disks = Arc::clone(&self.disks);
         let open =
             move |name: &str| Ok(disks.lock().entry((node.0, name.into())).or_default().clone());
@@ -38,7 +46,17 @@ impl World {
     }
 
     pub(crate) fn start(&self, config: HostConfig) -> Host {
-        self.time.run(self.builder(config).start()).unwrap()
+        self.start_with(self.builder(config))
+    }
+
+    pub(crate) fn start_with(&self, builder: HostBuilder) -> Host {
+        let host = self.time.run(builder.start()).unwrap();
+        self.network.runtime(host.node()).spawn(self.operator().found(host.clone()));
+        host
+    }
+
+    pub(crate) fn operator(&self) -> Operator {
+        Operator { is_done: Arc::clone(&self.is_founded), timer: self.time.timer() }
     }
 
     /// Starts a host with the part `notes`.
@@ -50,7 +68,7 @@ impl World {
 
     /// Bootstraps the hosts 1 to 3 with the part `notes`.
     pub(crate) fn bootstrap(&self) -> [(Host, Node); 3] {
-        let hosts = [1, 2, 3].map(|id| self.start_notes(first_config(id)));
+        let hosts = [1, 2, 3].map(|id| self.start_notes(config(id)));
         self.pass(10);
         hosts
     }
@@ -93,6 +111,22 @@ impl World {
     }
 }
 
+/// Founds the cluster once in its life.
+pub(crate) struct Operator {
+    is_done: Arc<AtomicBool>,
+    timer: VirtualTimer,
+}
+
+impl Operator {
+    /// Repeats `init` at `host` until it has succeeded at any host.
+    pub(crate) async fn found(self, host: Host) {
+        while !self.is_done.load(Ordering::Relaxed) && host.init().await.is_err() {
+            self.timer.sleep_until(self.timer.now() + Duration::from_millis(100)).await;
+        }
+        self.is_done.store(true, Ordering::Relaxed);
+    }
+}
+
 pub(crate) fn config_among(id: u64, hosts: &[u64]) -> HostConfig {
     let peers = hosts.iter().map(|host| (NodeId(*host), format!("10.0.0.{host}:7100")));
     HostConfig::new(NodeId(id), "data", peers)
@@ -100,10 +134,4 @@ pub(crate) fn config_among(id: u64, hosts: &[u64]) -> HostConfig {
 
 pub(crate) fn config(id: u64) -> HostConfig {
     config_among(id, &[1, 2, 3])
-}
-
-pub(crate) fn first_config(id: u64) -> HostConfig {
-    let mut config = config(id);
-    config.bootstrap = true;
-    config
 }

@@ -1,6 +1,7 @@
 //! Nodes with their clients, as a system of the simulator.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
@@ -26,6 +27,11 @@ pub(super) trait Machines: Send + Sync + 'static {
     fn program(&self, _: NodeId) -> Program {
         Program::New
     }
+
+    /// Returns whether some writes get a key, and are repeated. No backup may be restored then.
+    fn repeats_keys(&self) -> bool {
+        false
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -40,8 +46,8 @@ pub(super) enum Program {
 /// Nodes of one cluster that have applied the same entries have the same state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SameStates {
-    /// The count and the digest of each cluster after each entry.
-    states: BTreeMap<(Option<ClusterId>, Index), (u64, u64)>,
+    /// The count, the digest and the time of each cluster after each entry.
+    states: BTreeMap<(Option<ClusterId>, Index), (u64, u64, Duration)>,
     seen: BTreeSet<&'static str>,
     /// The nodes that have found their cluster, and need no leader to fill them.
     pub(super) voters: BTreeSet<NodeId>,
@@ -85,7 +91,10 @@ impl<M: Machines> Law<Cluster<M>> for SameStates {
             self.voters.remove(&changed.id);
         }
         let (applied, state) = changed.application.node.state();
-        let state = (state.count, state.digest);
+        if !state.time.is_zero() {
+            self.seen.insert("stamp");
+        }
+        let state = (state.count, state.digest, state.time);
         let known = self.states.entry((changed.application.identity, applied)).or_insert(state);
         if *known == state {
             return Ok(());
@@ -106,6 +115,10 @@ pub(super) struct Clients {
     /// Why the node has ended. Its core goes on, so only its peers keep it from doing harm.
     pub(super) stop: Option<StopError>,
     writes: Vec<(OpId, Written<u64>)>,
+    /// The words that were written with themselves as their keys, and are not acknowledged yet.
+    keyed: BTreeMap<OpId, String>,
+    /// The acknowledged ones. Their repeats must have no effect.
+    repeats: Vec<String>,
     reads: Vec<(OpId, Receiver<Result<List, ReadError>>)>,
     changes: Vec<(OpId, Receiver<Result<(), WriteError>>)>,
 }
@@ -120,7 +133,10 @@ impl Clients {
         };
         self.writes.retain_mut(|(id, result)| {
             let result = result.try_recv().unwrap_or(Some(Err(WriteError::Unknown)));
-            result.map(|result| tell(*id, result)).is_none()
+            let Some(result) = result else { return true };
+            self.repeats.extend(self.keyed.remove(id).filter(|_| result.is_ok()));
+            tell(*id, result);
+            false
         });
         self.changes.retain_mut(|(id, result)| {
             let result = result.try_recv().unwrap_or(Some(Err(WriteError::Unknown)));
@@ -168,9 +184,18 @@ impl<M: Machines> System for Cluster<M> {
         let now = node.now();
         let program = self.0.program(node.id);
         IS_OLD.set(program == Program::Old);
-        let Clients { node: application, writes, reads, changes, .. } = &mut node.application;
+        let Clients { node: application, writes, keyed, repeats, reads, changes, .. } =
+            &mut node.application;
+        for word in repeats.drain(..) {
+            drop(application.write_once(&mut node.core, now, &word, &Command::Word(word.clone())));
+        }
         match operation {
             _ if program == Program::OfAnotherCluster => done.fail(id),
+            Operation::Write(word) if word.ends_with('3') && self.0.repeats_keys() => {
+                let command = Command::Word(word.clone());
+                writes.push((id, application.write_once(&mut node.core, now, word, &command)));
+                keyed.insert(id, word.clone());
+            }
             Operation::Write(word) => {
                 let is_new = program == Program::New && word.ends_with(['0', '5']);
                 let form = if is_new { Command::NewWord } else { Command::Word };

@@ -10,6 +10,7 @@ mod faults;
 mod ledger;
 mod service;
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_harness::campaign;
@@ -19,19 +20,9 @@ use self::ledger::Ledger;
 
 #[test]
 fn hosts_keep_all_acknowledged_writes() {
-    check("hosts_keep_all_acknowledged_writes", None);
-}
-
-#[test]
-#[ignore = "campaign"]
-fn hosts_with_a_main_part_keep_all_acknowledged_writes() {
-    check("hosts_with_a_main_part_keep_all_acknowledged_writes", Some("list"));
-}
-
-fn check(name: &str, main_part: Option<&'static str>) {
+    let name = "hosts_keep_all_acknowledged_writes";
     quorate_sim::check_seeds(env!("CARGO_PKG_NAME"), name, campaign::seeds(32), |seed| {
         let mut deployment = Deployment::new(seed, Ledger::default());
-        deployment.main_part = main_part;
         let outcome = run(&mut deployment);
         let trace = deployment.trace.join("\n");
         outcome.map_err(|why| format!("{why}\n{trace}")).map(|()| trace)
@@ -39,16 +30,13 @@ fn check(name: &str, main_part: Option<&'static str>) {
 }
 
 fn run(deployment: &mut Deployment) -> Result<(), String> {
-    // Two parts come first. One of them is the main part, if there is one.
-    let first = deployment.main_part.unwrap_or_else(|| deployment.pick(&PARTS));
+    // Two parts come first.
+    let first = deployment.pick(&PARTS);
     let second = deployment.pick(&Vec::from_iter(PARTS.into_iter().filter(|it| *it != first)));
-    deployment.bootstrap = true;
     deployment.roll_out(&[first, second]);
     deployment.roll_out(&PARTS);
     deployment.heal_and_check()?;
 
-    // Some operators forget to unset it.
-    deployment.bootstrap = deployment.pick(&[false, true]);
     deployment.inject_faults(4);
     deployment.unmount_part();
     deployment.inject_faults(2);
@@ -61,7 +49,7 @@ fn run(deployment: &mut Deployment) -> Result<(), String> {
         let name = format!("the backup of {}", backup.began_at);
         // With the same seed, nodes would draw the ids of their former sessions.
         let mut restored = Deployment::new(deployment.random.next_u64(), backup.ledger);
-        restored.main_part = deployment.main_part;
+        restored.world.is_founded.store(true, Ordering::Relaxed);
         // A restore refuses a clock that is behind the backup.
         restored.world.time.advance(Duration::from_nanos(deployment.world.time.now().as_nanos()));
         restored.restore(&backup.file).map_err(|why| format!("{name} is refused: {why}"))?;

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate::{NodeId, StateMachine};
 use quorate_sim::Draw;
@@ -20,6 +21,9 @@ pub(super) struct List {
     /// How often each word of a remote client, `#NUMBER`, was written.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) remote: BTreeMap<u64, u8>,
+    /// The replicated time, since 1970.
+    #[serde(default)]
+    pub(super) time: Duration,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -55,6 +59,12 @@ impl StateMachine for List {
             self.ballast.push_str(&word);
         }
         self.count
+    }
+
+    fn after_time_change(&mut self, time: SystemTime) {
+        let time = time.duration_since(UNIX_EPOCH).expect("it is a wall time");
+        assert!(time >= self.time, "the replicated time has gone back");
+        self.time = time;
     }
 }
 

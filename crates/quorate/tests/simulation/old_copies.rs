@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use quorate::Config;
 use quorate::quorate_core::Storage as _;
-use quorate::simulated::{self, Notes, Options, Relay};
+use quorate::simulated::{self, NodeConfig, Notes, Options, Relay};
 use quorate_harness::campaign;
 use quorate_raft_store::RaftStore;
 use quorate_sim::check::Linearizable;
@@ -56,7 +55,8 @@ impl Machines for Guarded {
     type Storage = RaftStore<Disk>;
 
     fn boot(&self, boot: &Boot<'_, Relay>) -> Result<(Relay, RaftStore<Disk>), Refused> {
-        let mut config = Config::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
+        let mut config =
+            NodeConfig::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
         config.election_timeout = Duration::from_millis(200)..Duration::from_millis(400);
         config.heartbeat_interval = Duration::from_millis(50);
         config.request_timeout = Duration::from_secs(1);

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use quorate::quorate_core::{Disk as _, SplitMix64, Storage as _};
-use quorate::simulated::{self, Notes, Options, Relay};
-use quorate::{Config, NodeId, Reason, Status, WriteError};
+use quorate::simulated::{self, NodeConfig, Notes, Options, Relay};
+use quorate::{NodeId, Reason, Status, WriteError};
 use quorate_harness::campaign;
 use quorate_raft_store::RaftStore;
 use quorate_sim::check::Linearizable;
@@ -95,7 +95,7 @@ impl Machines for Site {
             _ if self.members.contains(&id) => &self.members,
             _ => &THEIRS,
         };
-        let mut config = Config::new(id, "", peers.iter().map(|node| (*node, node)));
+        let mut config = NodeConfig::new(id, "", peers.iter().map(|node| (*node, node)));
         if self.has_sole_founder && id != self.members[0] {
             config.founders.clear();
         }

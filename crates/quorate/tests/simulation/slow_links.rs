@@ -4,10 +4,10 @@ use std::error::Error;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
+use quorate::NodeId;
 use quorate::quorate_consensus::raft::{self, Body};
 use quorate::quorate_core::{SplitMix64, Storage as _, Wire as _, varint};
-use quorate::simulated::{self, Limits, Message, Options, Relay};
-use quorate::{Config, NodeId};
+use quorate::simulated::{self, Limits, Message, NodeConfig, Options, Relay};
 use quorate_consensus::raft::StoredLog;
 use quorate_sim::{Bandwidth, Boot, ByteLimit, FaultKind, Faults, Records, Refused, Suite, World};
 
@@ -79,7 +79,8 @@ impl Machines for Patient {
 
     fn boot(&self, boot: &Boot<'_, Relay>) -> Result<(Relay, Records<Relay>), Refused> {
         let storage = boot.records(|records, query| StoredLog::answer_from(records, &query));
-        let mut config = Config::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
+        let mut config =
+            NodeConfig::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
         config.request_timeout = Duration::from_secs(120);
         let limits = Limits {
             min_log_bytes: 50_000,

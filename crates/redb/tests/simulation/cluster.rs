@@ -8,9 +8,10 @@ use futures::channel::oneshot::Receiver;
 use parking_lot::Mutex;
 use quorate::quorate_consensus::raft::{Answer, Query, Raft, ReadPolicy, Record, Role};
 use quorate::simulated::{
-    Application, Delivery, Event, Limits, Message, Notes, OpenStore, Options, Relay, Written,
+    Application, Delivery, Event, Limits, Message, NodeConfig, Notes, OpenStore, Options, Relay,
+    Written,
 };
-use quorate::{Config, OnDisk, ReadError, StopError};
+use quorate::{OnDisk, ReadError, StopError};
 use quorate_core::{Certainty as _, SplitMix64, Storage, StorageError, Wire as _, WriteId};
 use quorate_raft_store::RaftStore;
 use quorate_redb::Redb;
@@ -41,7 +42,8 @@ impl System for Cluster {
     type Return = u64;
 
     fn boot(&self, boot: &Boot<'_, Relay>) -> Result<(Relay, Directory), Refused> {
-        let mut config = Config::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
+        let mut config =
+            NodeConfig::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
         config.election_timeout = Duration::from_millis(200)..Duration::from_millis(400);
         config.heartbeat_interval = Duration::from_millis(50);
         config.request_timeout = Duration::from_millis(400 << (boot.tuning_number() % 3));

@@ -138,6 +138,16 @@ pub enum Refused {
         "the disk is full, or the log cannot be written: see the status, or ask another replica"
     )]
     DiskFull,
+    /// The log of a hosted store cannot create its next file, although the disk has room.
+    #[error(
+        "the log cannot create its next file: see the status; if the process is out of file \
+         handles, raise its limit (`ulimit -n`)"
+    )]
+    NoLogFile,
+    /// The peers of a hosted store are connected to another process with its id and its data, so
+    /// they would get no write of this one.
+    #[error("another process runs as this replica: if that lasts, this one is a clone, so stop it")]
+    MayBeClone,
     /// The replica was [rebuilding](super::Condition::Refilling) for the whole timeout.
     #[error(
         "the replica has a new or restored disk, and has not copied from all others yet: start \
@@ -147,7 +157,7 @@ pub enum Refused {
     /// The replica is [outdated](super::Condition::Outdated).
     #[error(
         "the replica's data was rolled back to an old copy: use another replica, and restart this \
-         one while its peers run, or once with `accept_lost_records`"
+         one while its peers run, or accept the loss with `quorate recover --part`"
     )]
     Outdated,
     /// The store is a part of a host and has an empty directory, and the host has not allowed it to
@@ -209,6 +219,8 @@ impl Certainty for Refused {
             self,
             Self::Full
                 | Self::DiskFull
+                | Self::NoLogFile
+                | Self::MayBeClone
                 | Self::Refilling
                 | Self::Outdated
                 | Self::Held

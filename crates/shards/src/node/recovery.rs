@@ -1,7 +1,7 @@
 //! The requests of an operator whose ranges have lost their quorum.
 
-use quorate::internal::{Running, end_recovery, is_recovering};
-use quorate::{ClientError, Config, ConfigError, StartError};
+use quorate::internal::{NodeConfig, Running, end_recovery, is_recovering};
+use quorate::{ClientError, ConfigError, StartError};
 use quorate_core::Timer as _;
 
 use super::{Node, Remote};
@@ -109,7 +109,7 @@ pub(super) async fn finish_offline(running: &Running<Remote>) -> Result<(), Star
 }
 
 /// Deletes the note first. A later start must not recover again, and fence the rebuilt nodes.
-fn take_note(config: &Config) -> Result<bool, StartError> {
+fn take_note(config: &NodeConfig) -> Result<bool, StartError> {
     let has_note = is_recovering(config)?;
     end_recovery(config)?;
     Ok(has_note)

@@ -23,7 +23,6 @@ use super::{Checked, Node, Receiver};
 use crate::catalog::Listing;
 use crate::client::{COMMAND_PREFIX, QUERY_NAME};
 use crate::form::List;
-use crate::layout::KEY_BYTES_MAX;
 use crate::relay::Relay;
 use crate::request::{Extent, Read};
 #[cfg(feature = "transactions")]
@@ -122,7 +121,7 @@ impl Ranges for Remote {
     }
 
     async fn stamp(&self) -> Result<(u64, usize), ClientError> {
-        let bytes = max_command_bytes(&self.0.setup.config) + KEY_BYTES_MAX + 16;
+        let bytes = max_command_bytes(&self.0.setup.config);
         Ok((self.0.inspect(|relay| relay.time()).await?, bytes))
     }
 

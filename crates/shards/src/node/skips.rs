@@ -2,8 +2,8 @@
 
 use futures::StreamExt as _;
 use futures::channel::mpsc;
-use quorate::internal::write_skip_note;
-use quorate::{ClientError, Config, Index, NodeId};
+use quorate::internal::{NodeConfig, write_skip_note};
+use quorate::{ClientError, Index, NodeId};
 use quorate_core::Timer as _;
 use quorate_transport::Handle;
 
@@ -89,7 +89,7 @@ impl Node {
 
 /// Writes the file `SKIP` for the relay, which performs no I/O.
 pub(super) async fn write_notes(
-    config: Config,
+    config: NodeConfig,
     driver: Handle<Relay, Dispatcher>,
     mut notes: mpsc::Receiver<String>,
 ) {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Buf as _;
 use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
-use quorate::internal::{self, Buffered, Commits, Running, Server, Sharded};
+use quorate::internal::{self, Buffered, Commits, NodeConfig, Running, Server, Sharded};
 use quorate::store::Store;
-use quorate::{Config, Machine, StartError};
+use quorate::{Machine, StartError};
 use quorate_core::Timer as _;
 use quorate_raft_store::GroupStore;
 use quorate_transport::Driver;
@@ -35,13 +35,13 @@ struct Log {
 }
 
 pub(crate) async fn start<S: Machine>(
-    config: Config,
+    config: NodeConfig,
     layout: Layout,
     store: impl Store,
 ) -> Result<(Running<Remote>, Arc<Queries<S>>), StartError> {
     let millis = config.runtime().wall_millis();
     let setup = Setup::new(config, layout, millis)?;
-    let (mut server, resources) = Server::open_sharded(&setup.config).await?;
+    let (mut server, resources) = Server::open_sharded(&setup.config)?;
     let own_setup = setup.clone();
     let own_resources = Arc::clone(&resources);
     let read = move |log, _: &Upkeep| {
@@ -104,7 +104,7 @@ pub(crate) async fn start<S: Machine>(
     Ok((running, queries))
 }
 
-fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
+fn open_log(config: &NodeConfig) -> Result<(Log, Wal), StartError> {
     internal::check_sharded(config)?;
     let mut settings = internal::fitted_log_config(config);
     settings.initial_state = config.runtime().random().max(1).to_le_bytes().to_vec().into();

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
-use quorate::internal::Resources;
-use quorate::{Config, Machine, StartError, StopError};
+use quorate::internal::{NodeConfig, Resources};
+use quorate::{Machine, StartError, StopError};
 use quorate_core::{Instant, Timer as _};
 use quorate_transport::Handle;
 use quorate_transport::any_runtime::AnyRuntime;
@@ -38,7 +38,7 @@ pub(super) enum Inbox {
     Task(UnboundedReceiver<Vec<Work>>),
 }
 
-pub(super) fn queue(config: &Config) -> (Queue, Inbox) {
+pub(super) fn queue(config: &NodeConfig) -> (Queue, Inbox) {
     if config.has_threads() {
         let (sender, receiver) = mpsc::channel();
         (Queue::Thread(sender), Inbox::Thread(receiver))

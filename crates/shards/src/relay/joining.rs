@@ -30,6 +30,8 @@ pub(super) struct Joining {
     invited: Option<u32>,
     has_seen_cluster: bool,
     is_adopting: bool,
+    /// Whether its host still keeps the node from its peers.
+    is_held: bool,
     /// When its host has let the node connect.
     released_at: Option<Instant>,
     /// Whether this node was restored, and its host has yet to confirm that with the others.
@@ -37,8 +39,12 @@ pub(super) struct Joining {
 }
 
 impl Joining {
-    pub(super) fn new(config: &quorate::Config) -> Self {
-        Self { is_restore_unconfirmed: config.is_restore_unconfirmed(), ..Self::default() }
+    pub(super) fn new(config: &quorate::internal::NodeConfig) -> Self {
+        Self {
+            is_held: config.is_held(),
+            is_restore_unconfirmed: config.is_restore_unconfirmed(),
+            ..Self::default()
+        }
     }
 }
 
@@ -50,6 +56,7 @@ impl Relay {
 
     /// Begins the wait for a former cluster again: no member could call a part that was held.
     pub(crate) const fn handle_release(&mut self, now: Instant) {
+        self.joining.is_held = false;
         self.joining.released_at = Some(now);
         self.joining.is_restore_unconfirmed = false;
         self.asking.is_review_due = true;
@@ -204,6 +211,7 @@ impl Relay {
         // The members of a cluster that this node has forgotten call it within this time.
         let has_listened = self.now >= self.listens_since() + self.election_timeout();
         if self.setup.founders.first() != Some(&self.setup.node)
+            || self.joining.is_held
             || !has_listened
             || self.joining.has_seen_cluster
         {

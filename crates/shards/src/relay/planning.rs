@@ -86,7 +86,7 @@ impl Relay {
     }
 
     /// Returns the size below which all ranges weigh the same.
-    pub(super) const fn min_weight(&self) -> u64 {
+    pub(super) fn min_weight(&self) -> u64 {
         self.setup.config.max_range_bytes as u64 / 256
     }
 

@@ -5,8 +5,8 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Buf as _;
-use quorate::internal::{Buffered, raft_config};
-use quorate::{Config, ConfigError, Machine, StartError, StopError};
+use quorate::internal::{Buffered, NodeConfig, raft_config};
+use quorate::{ConfigError, Machine, StartError, StopError};
 use quorate_consensus::Membership;
 use quorate_consensus::groups::{self, Groups, ReplicaId};
 use quorate_consensus::raft::{self, Raft, RestoreError};
@@ -26,7 +26,7 @@ use crate::vitals::Vitals;
 /// The checked settings of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
-    pub(crate) config: Config,
+    pub(crate) config: NodeConfig,
     pub(crate) node: u32,
     pub(crate) founders: Vec<u32>,
     pub(crate) layout: Layout,
@@ -76,7 +76,7 @@ impl Default for Limits {
 
 impl Setup {
     pub(crate) fn new(
-        config: Config,
+        config: NodeConfig,
         layout: Layout,
         start_millis: u64,
     ) -> Result<Self, StartError> {

@@ -114,7 +114,7 @@ impl<S: Machine> State<S> {
         };
         let member = Member {
             address: config.peers.get(&config.node).cloned().unwrap_or_default(),
-            zone: config.zone,
+            zone: config.zone.clone(),
             directory_id,
             number: FOUNDING_NUMBER,
             stage: Stage::Added,

@@ -160,7 +160,7 @@ impl<S: Machine> State<S> {
     }
 
     /// Returns the size above which a range splits.
-    const fn split_bytes(&self) -> u64 {
+    fn split_bytes(&self) -> u64 {
         if self.setup.layout.is_ordered() {
             self.setup.config.max_range_bytes as u64
         } else {

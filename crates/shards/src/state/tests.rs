@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use quorate::internal::{CopyMessage, Piece, PieceRequest};
-use quorate::{Config, NodeId, StateMachine};
+use quorate::internal::{CopyMessage, NodeConfig, Piece, PieceRequest};
+use quorate::{NodeId, StateMachine};
 use quorate_consensus::{LogId, Term};
 use quorate_redb::Redb;
 use serde::{Deserialize, Serialize};
@@ -136,7 +136,7 @@ impl StateMachine for Blank {
 }
 
 fn open(directory: &Path, pairs: &[(&[u8], &[u8])]) -> Result<State<Blank>, StopError> {
-    let config = Config::new(NodeId(1), directory, [(NodeId(1), "host-1")]);
+    let config = NodeConfig::new(NodeId(1), directory, [(NodeId(1), "host-1")]);
     let mut store =
         Buffered::open(Redb::new(), directory, quorate::internal::Commits::Deferred).unwrap();
     for (key, value) in pairs {

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use parking_lot::{Condvar, Mutex};
 use quorate::store::{Change, Store, View};
 use quorate::{ClientError, NodeId, StateMachine};
+use quorate_harness::copy_directory;
 use quorate_redb::Redb;
 use quorate_shards::{Client, Layout, Shards};
 use serde::{Deserialize, Serialize};
@@ -81,10 +82,9 @@ fn a_command_that_never_returns_is_skipped_at_the_next_start() {
         // The files of the hung node are those that a kill would leave.
         let mut config = cluster.config(1);
         let killed = config.data.with_extension("killed");
-        std::fs::create_dir(&killed).unwrap();
-        for file in std::fs::read_dir(&config.data).unwrap().map(Result::unwrap) {
-            // A temporary file may be gone by now.
-            _ = std::fs::copy(file.path(), killed.join(file.file_name()));
+        // The copy fails if a temporary file is gone by now.
+        while copy_directory(&config.data, &killed).is_err() {
+            std::fs::remove_dir_all(&killed).unwrap();
         }
         writer.abort();
         APPLY.set(false);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::{FutureExt as _, LocalBoxFuture, join_all};
 use parking_lot::Mutex;
-use quorate::{ClientError, Config, Health, Host, HostConfig, Node, NodeId, ShardCounts, Status};
+use quorate::{ClientError, Health, Host, HostConfig, Node, NodeId, ShardCounts, Status, Tuning};
 use quorate_core::Timer as _;
 use quorate_redb::Redb;
 use quorate_shards::{Layout, RangeStatus, Shards};
@@ -23,7 +23,7 @@ pub(super) struct Site {
     /// `None` for a cluster of `Node`.
     layout: Option<Layout>,
     founders: u64,
-    tune: fn(&mut Config),
+    tune: fn(&mut Tuning),
     hosts: BTreeMap<u64, Host>,
     pub(super) nodes: BTreeMap<u64, Box<dyn AnyNode>>,
     disks: Arc<Mutex<BTreeMap<(u64, String), Disk>>>,
@@ -39,7 +39,7 @@ pub(super) trait AnyNode: Any {
 pub(super) type Answer = Result<u64, ClientError>;
 
 impl Site {
-    pub(super) fn new(layout: Option<Layout>, founders: u64, tune: fn(&mut Config)) -> Self {
+    pub(super) fn new(layout: Option<Layout>, founders: u64, tune: fn(&mut Tuning)) -> Self {
         let time = VirtualTime::new();
         let network = Network::new(&time, 6, 1, &Knobs::calm());
         let mut site = Self {
@@ -55,6 +55,7 @@ impl Site {
         for node in 1..=founders {
             site.start(node, Program::Old);
         }
+        site.run(site.hosts[&1].init()).unwrap();
         site.until(|site| (1..=founders).all(|node| site.health(node).is_ready));
         site
     }
@@ -65,8 +66,7 @@ impl Site {
 
     pub(super) fn start(&mut self, node: u64, program: Program) {
         let peers = (1..=node.max(self.founders)).map(|id| (NodeId(id), address(id)));
-        let mut config = HostConfig::new(NodeId(node), "data", peers);
-        config.bootstrap = node <= self.founders;
+        let config = HostConfig::new(NodeId(node), "data", peers);
 
         let disks = Arc::clone(&self.disks);
         let disk =

@@ -272,16 +272,15 @@ fn lose_cluster<S: Machine>(world: &mut World, nodes: Vec<Shards<S>>, hosts: u64
         world.lose_all_disks(id);
     }
     world.founders = hosts;
-    let part = world.parts.entry(PART.into()).or_default();
-    part.members = Some([NodeId(1)].into());
-    part.bootstrap = true;
+    world.is_founded.set(false);
+    world.parts.entry(PART.into()).or_default().members = Some([NodeId(1)].into());
 }
 
 /// Starts the hosts, and restores `file` at the first one.
 fn stage(world: &World, file: &[u8]) -> Vec<Host> {
     let hosts = Vec::from_iter((1..=world.founders).map(|id| world.start(id)));
     let (_opening, config) = world.run(open_part(&hosts[0], PART, "shards", |_| {})).unwrap();
-    quorate::restore(&config, file).unwrap();
+    quorate::internal::restore_node(&config, file).unwrap();
     hosts
 }
 

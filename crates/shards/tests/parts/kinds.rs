@@ -4,7 +4,7 @@ use std::error::Error;
 
 use quorate::coordination::{ConsistentCore, Keys, WorkQueue};
 use quorate::{
-    Client, ClientConfig, Config, Data, DiskMachine, Host, Node, OnDisk, Query as _, StartError,
+    Client, ClientConfig, Data, DiskMachine, Host, Node, OnDisk, Query as _, StartError, Tuning,
 };
 use quorate_redb::Redb;
 use quorate_shards::transactions::{Rows, Transactions, TransactionsConfig};
@@ -60,7 +60,7 @@ impl Kind {
         host: &Host,
         name: &str,
     ) -> impl Future<Output = Result<Handle, StartError>> + Send {
-        let tune = |config: &mut Config| config.request_timeout = PATIENCE;
+        let tune = |config: &mut Tuning| config.request_timeout = PATIENCE;
         let layout = Layout::hashed(2);
         let store = Redb::new();
         Box::pin(async move {
@@ -75,7 +75,7 @@ impl Kind {
         })
     }
 
-    pub(super) async fn start(self, config: Config) -> Result<Handle, StartError> {
+    pub(super) async fn start(self, config: quorate::Config) -> Result<Handle, StartError> {
         Ok(match self {
             Self::Node => Handle::Node(Node::start(config).await?),
             Self::Disk => Handle::Disk(Node::start_on(config, Redb::new()).await?),

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate::coordination::{ConsistentCore, WorkQueue};
 use quorate::host::AdminError;
-use quorate::internal::{attach, open_part};
-use quorate::{Host, Machine, Node, NodeId, OnDisk, Query as _, recover_alone, restore};
+use quorate::internal::{open_part, recover_node, restore_node};
+use quorate::{Host, Machine, Node, NodeId, OnDisk, Query as _};
 use quorate_redb::Redb;
 use quorate_sim::Bandwidth;
 use quorate_transport::any_runtime::AnyRuntime;
@@ -145,6 +145,7 @@ fn a_change_that_shards_refuse_reaches_no_other_part() {
 
     let _fourth = start_both(4);
     world.run(first.add(NodeId(4), address(4))).unwrap();
+    world.pass(3);
     world.run(first.remove(NodeId(3))).unwrap();
     assert_refused(world.run(first.add(NodeId(3), address(3))), "give the machine a new id");
 }
@@ -167,8 +168,9 @@ fn a_large_snapshot_on_a_slow_link_causes_no_election_in_another_part() {
             source.write("x".repeat(1_000_000)).await.unwrap();
         }
         let (opening, config) = open_part(&hosts[0], "large", "node", |_| {}).await.unwrap();
-        restore(&config, &backup_of(&source).await[..]).unwrap();
-        let first = attach(Node::<Text>::start(config).await.unwrap(), opening, None).await;
+        restore_node(&config, &backup_of(&source).await[..]).unwrap();
+        drop(opening);
+        let first = Node::<Text>::on(&hosts[0], "large").await;
         [first.unwrap(), Node::on(&hosts[1], "large").await.unwrap()]
     });
 
@@ -188,8 +190,7 @@ fn a_large_snapshot_on_a_slow_link_causes_no_election_in_another_part() {
 
 #[test]
 fn restore_and_recovery_use_the_disk_of_the_part() {
-    let mut world = World::new(4);
-    world.parts.entry("copy".into()).or_default().bootstrap = true;
+    let world = World::new(4);
     let machines = [1, 2, 3].map(|id| start(&world, id, Kind::Disk));
     let (host, Handle::Disk(original)) = &machines[0] else { unreachable!() };
 
@@ -201,11 +202,12 @@ fn restore_and_recovery_use_the_disk_of_the_part() {
         for name in ["copy", "disk"] {
             let (opening, config) = open_part(host, name, "disk-node", |_| {}).await.unwrap();
             match name {
-                "copy" => _ = restore(&config, &file[..]).unwrap(),
-                _ => recover_alone(&config).unwrap(),
+                "copy" => _ = restore_node(&config, &file[..]).unwrap(),
+                _ => recover_node(&config).unwrap(),
             }
-            let node = Node::<OnDisk<Items>>::start_on(config, Redb::new()).await.unwrap();
-            let node = attach(node, opening, None).await.unwrap();
+            drop(opening);
+
+            let node = Node::<OnDisk<Items>>::on_disk(host, name, Redb::new()).await.unwrap();
             assert_eq!(node.read(|data| data.get("7").is_some()).await, Ok(true));
             assert_eq!(node.status().await.unwrap().membership.voters.len(), 1);
         }

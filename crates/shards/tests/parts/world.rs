@@ -1,5 +1,6 @@
 //! Hosts in virtual time, with disks that outlive them.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate::host::{HostBuilder, PartConfig};
 use quorate::{Bytes, Host, HostConfig, NodeId};
-use quorate_core::Timer as _;
+use quorate_core::{Runtime as _, Timer as _};
 use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 use quorate_wal::RecordStore;
 
@@ -18,8 +19,10 @@ pub(crate) struct World {
     pub(crate) parts: BTreeMap<String, PartConfig>,
     /// Whether the hosts get a plain `Transport` and a plain `Storage`.
     pub(crate) is_plain: bool,
-    /// The number of hosts that bootstrap the cluster.
+    /// The number of hosts that found the cluster.
     pub(crate) founders: u64,
+    /// Until this is set, the start of the last founder calls `init`.
+    pub(crate) is_founded: Cell<bool>,
     disks: Arc<Mutex<BTreeMap<(u64, String), Disk>>>,
 }
 
@@ -37,19 +40,24 @@ impl World {
             parts: BTreeMap::new(),
             is_plain: false,
             founders,
+            is_founded: Cell::new(false),
             disks: Arc::default(),
         }
     }
 
     pub(crate) fn start(&self, id: u64) -> Host {
-        self.run(self.builder(id).start()).unwrap()
+        let host = self.run(self.builder(id).start()).unwrap();
+        if id == self.founders && !self.is_founded.replace(true) {
+            let host = host.clone();
+            self.network.runtime(NodeId(id)).spawn(async move { _ = host.init().await.unwrap() });
+        }
+        host
     }
 
     pub(crate) fn builder(&self, id: u64) -> HostBuilder {
         // Only a further host has itself in its settings.
         let peers = (1..=id.max(self.founders)).map(|id| (NodeId(id), address(id)));
         let mut config = HostConfig::new(NodeId(id), NO_PATH, peers);
-        config.bootstrap = true;
         config.parts = self.parts.clone();
 
         let disks = Arc::clone(&self.disks);

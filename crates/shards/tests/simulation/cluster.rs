@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorate::{ClientError, Config, OnDisk, StopError};
+use quorate::simulated::NodeConfig;
+use quorate::{ClientError, OnDisk, StopError};
 use quorate_consensus::groups::{OfReplica, Record};
 use quorate_consensus::raft::{Answer, Query};
 use quorate_core::{
@@ -66,7 +67,8 @@ impl Cluster {
         let mut random = SplitMix64::new(boot.tuning_number());
         let mut pick = |choices: [usize; 3]| choices[usize::try_from(random.below(3)).unwrap()];
         let millis = |count: usize| Duration::from_millis(count as u64);
-        let mut config = Config::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
+        let mut config =
+            NodeConfig::new(boot.id(), "", boot.ids().iter().map(|node| (*node, node)));
         config.founders = boot.ids().iter().copied().take(self.founders).collect();
         config.election_timeout = millis(300)..millis(600);
         config.heartbeat_interval = millis(75);

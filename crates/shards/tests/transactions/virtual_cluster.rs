@@ -11,7 +11,7 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use parking_lot::Mutex;
 use quorate::store::{Change, Order, Store, View, Visit};
-use quorate::{Config, Host, NodeId};
+use quorate::{Host, NodeId, Tuning};
 use quorate_shards::transactions::{Rows, Transactions, TransactionsConfig};
 use quorate_shards::{Layout, Shards};
 use quorate_transport::any_runtime::AnyRuntime;
@@ -23,7 +23,7 @@ pub(super) struct VirtualCluster {
     pub(super) world: World,
     pub(super) stores: BTreeMap<u64, CountingStore>,
     layout: Layout,
-    tune: fn(&mut Config),
+    tune: fn(&mut Tuning),
     idle_hosts: BTreeMap<u64, Host>,
 }
 
@@ -54,7 +54,7 @@ struct CountingView {
 
 impl VirtualCluster {
     /// Runs nodes on the first `count` of three hosts.
-    pub(super) fn new(seed: u64, count: u64, layout: Layout, tune: fn(&mut Config)) -> Self {
+    pub(super) fn new(seed: u64, count: u64, layout: Layout, tune: fn(&mut Tuning)) -> Self {
         let mut world = World::new(seed);
         world.parts.entry(PART.into()).or_default().members =
             Some((1..=count).map(NodeId).collect());

@@ -5,8 +5,7 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use bytes::{Buf as _, Bytes};
-use futures::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use futures::io::{AsyncRead, AsyncWrite};
 
 use crate::socket::Stream;
 
@@ -16,28 +15,11 @@ pub struct AnyStream {
     /// A hash of the bytes that have routed this stream, or 0. Both hellos carry it in their number
     /// of the cluster. TLS covers the hellos, so a stream that was redirected is refused.
     pub route_hash: u64,
-    /// Whether the port also serves tools, which find out what listens there by calling it.
-    pub is_on_shared_port: bool,
-    /// The bytes that the next reads return first.
-    unread: Bytes,
 }
 
 impl AnyStream {
     pub fn new(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Self {
-        Self {
-            stream: Box::new(stream),
-            route_hash: 0,
-            is_on_shared_port: false,
-            unread: Bytes::new(),
-        }
-    }
-
-    /// Waits for the first `N` bytes, and leaves them to the next read. Call it before any read.
-    pub async fn peek<const N: usize>(&mut self) -> io::Result<[u8; N]> {
-        let mut head = [0; N];
-        self.read_exact(&mut head).await?;
-        self.unread = Bytes::copy_from_slice(&head);
-        Ok(head)
+        Self { stream: Box::new(stream), route_hash: 0 }
     }
 }
 
@@ -47,12 +29,7 @@ impl AsyncRead for AnyStream {
         cx: &mut Context<'_>,
         into: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        if self.unread.is_empty() {
-            return Pin::new(&mut self.stream).poll_read(cx, into);
-        }
-        let count = self.unread.len().min(into.len());
-        self.unread.copy_to_slice(&mut into[..count]);
-        Poll::Ready(Ok(count))
+        Pin::new(&mut self.stream).poll_read(cx, into)
     }
 }
 

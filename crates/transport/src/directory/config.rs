@@ -54,6 +54,8 @@ impl Config {
         if !self.accept_lost_records {
             return Err(StartError::LostRecords { path: self.path() });
         }
+        self.health.note_lost_records();
+
         // A recovery accepts the loss only once, so it leaves no setting to unset.
         self.health.set_warning(LOST_RECORDS, (!self.is_recovering).then(|| UNSET.to_owned()));
         Ok(())

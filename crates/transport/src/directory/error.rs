@@ -75,7 +75,8 @@ pub enum StartError {
     /// The end of the log is corrupt or missing, so acknowledged records may be lost.
     #[error(
         "the log in {path} may have lost acknowledged records: if peers have its data, empty the \
-         directory; if it is the only copy, start once with `accept_lost_records`"
+         directory; if it is the only copy, accept the loss with `quorate recover --part`, or \
+         without a host with `accept_lost_records`"
     )]
     LostRecords {
         /// The directory.
@@ -88,8 +89,8 @@ pub enum StartError {
     /// `LOST` lists the records that are gone.
     #[error(
         "the log in {path} is corrupt: if peers have its data, empty the directory; if it is the \
-         only copy, start once with `accept_lost_records`, which keeps the readable records and \
-         lists the others"
+         only copy, accept the loss with `quorate recover --part`, or without a host with \
+         `accept_lost_records`, which keeps the readable records and lists the others"
     )]
     Damaged {
         /// The directory.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use quorate_core::{Instant, NodeId, Protocol};
@@ -20,6 +20,7 @@ struct Reports {
     /// At most one for each topic.
     warnings: Mutex<BTreeMap<&'static str, String>>,
     undecodable_frames: AtomicU64,
+    has_lost_records: AtomicBool,
 }
 
 /// Wraps an application, and copies the driver's problem reports into a [`Health`].
@@ -34,8 +35,12 @@ impl Health {
     /// Returns the health of `node`, without any problem.
     #[must_use]
     pub fn new(node: NodeId) -> Self {
-        let warnings = Mutex::default();
-        Self(Arc::new(Reports { node, warnings, undecodable_frames: AtomicU64::new(0) }))
+        Self(Arc::new(Reports {
+            node,
+            warnings: Mutex::default(),
+            undecodable_frames: AtomicU64::new(0),
+            has_lost_records: AtomicBool::new(false),
+        }))
     }
 
     /// Sets or clears the warning for `topic`. The feature `tracing` logs each new one.
@@ -95,10 +100,14 @@ impl Health {
         self.0.warnings.lock().contains_key(DISK_FULL)
     }
 
-    /// Returns whether this start has accepted the loss of records, other than in a recovery.
+    /// Returns whether this start has accepted the loss of records.
     #[must_use]
     pub fn has_lost_records(&self) -> bool {
-        self.0.warnings.lock().contains_key(LOST_RECORDS)
+        self.0.has_lost_records.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_lost_records(&self) {
+        self.0.has_lost_records.store(true, Ordering::Relaxed);
     }
 
     /// Returns the number of frames that could not be decoded.
@@ -125,6 +134,10 @@ impl<P: Protocol, A: Application<P>> Application<P> for Observed<A> {
 
     fn event_to(&mut self, core: &mut P, now: Instant, event: P::Event) {
         self.application.event_to(core, now, event);
+    }
+
+    fn idle(&mut self, core: &P, now: Instant) -> Option<Instant> {
+        self.application.idle(core, now)
     }
 
     fn storage_full(&mut self, is_full: bool) {

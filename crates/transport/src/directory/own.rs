@@ -84,7 +84,11 @@ impl OwnDirectory {
 
         let settings = RunConfig {
             on_rollback: config.on_rollback,
-            last_resort: "start this node once with `accept_lost_records`",
+            last_resort: if config.is_part {
+                "accept the loss with `quorate recover --part`"
+            } else {
+                "start this node once with `accept_lost_records`"
+            },
             accepts_loss: config.accept_lost_records || self.has_noted_rollback,
             run_id: runtime.random(),
             wall_millis: runtime.wall_millis(),

@@ -10,6 +10,14 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
+    /// A setting has a value that cannot work.
+    #[error("the setting `{key}` is invalid: {reason}")]
+    Invalid {
+        /// The name of the setting.
+        key: &'static str,
+        /// The mistake.
+        reason: String,
+    },
     /// The file cannot be read.
     #[error("cannot read {path}")]
     File {

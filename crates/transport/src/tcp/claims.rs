@@ -51,6 +51,8 @@ pub(super) struct Claims {
     reports: BTreeMap<NodeId, Report>,
     /// The peers that have answered `KeepsFirstHistory`.
     with_first_history: BTreeSet<NodeId>,
+    /// Whether this node has answered `MayBeClone`, and has had no session since.
+    has_yielded_as_clone: bool,
 }
 
 /// How this node can tell that its cluster works.
@@ -102,6 +104,14 @@ impl Tcp {
     /// Names the nodes that count for a majority. Without this call, all members count.
     pub fn set_voters(&self, voters: BTreeSet<NodeId>) {
         self.shared.claims.lock().voters = Some(voters);
+    }
+
+    /// Returns whether a peer was connected to another process with this directory, and this node
+    /// reaches no peer. Directly after a power cut, that process may be the former run.
+    #[must_use]
+    pub fn may_be_clone(&self) -> bool {
+        let has_yielded = self.shared.claims.lock().has_yielded_as_clone;
+        has_yielded && !self.shared.peers.read().values().any(|peer| peer.is_connected())
     }
 
     /// Asks each peer what it remembers of this node, before the core runs. Otherwise, a quick peer
@@ -186,7 +196,10 @@ impl Shared {
         let own_answer = match self.own_answer(&*witness, handshake) {
             // Refuse the caller until the dial back has confirmed its report of the fork.
             Answer::Ready if forked.is_some() && !handshake.is_dialed => Answer::Starting,
-            Answer::Ready if self.may_be_clone(runtime.now()) => Answer::MayBeClone,
+            Answer::Ready if self.may_be_clone(runtime.now()) => {
+                self.claims.lock().has_yielded_as_clone = true;
+                Answer::MayBeClone
+            }
             // This peer has seen nothing that the copy lacks, so it has no first history to keep.
             Answer::Forked if verdict != Verdict::FallsShort => Answer::WentBack,
             answer => answer,
@@ -207,7 +220,9 @@ impl Shared {
 
         match their_answer {
             Answer::Ready => {
-                if let Some(report) = self.claims.lock().reports.get_mut(&node) {
+                let mut claims = self.claims.lock();
+                claims.has_yielded_as_clone = false;
+                if let Some(report) = claims.reports.get_mut(&node) {
                     report.has_other_run = false;
                 }
                 Ok(Some(witness))

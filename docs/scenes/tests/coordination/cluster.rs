@@ -3,11 +3,13 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::future::{FutureExt as _, LocalBoxFuture, join};
-use quorate::{Config, Node, StateMachine};
+use quorate::simulated::NodeConfig;
+use quorate::{Node, StateMachine, simulated};
 use quorate_book::{Cost, Sequence};
 use quorate_consensus::raft::{Answer, Query, Record, Role};
 use quorate_core::{Instant, NodeId, Storage, StorageError, Timer as _, WriteId};
@@ -44,10 +46,11 @@ impl Cluster {
         };
         let mut nodes = Vec::new();
         let mut members = [1, 2, 3].map(|id| {
-            let config = Config::new(NodeId(id), "", (1..=3).map(|peer| (NodeId(peer), peer)));
+            let config = NodeConfig::new(NodeId(id), "", (1..=3).map(|peer| (NodeId(peer), peer)));
             let log = CountingLog { last_write: 0.into(), syncs: Arc::clone(&cluster.syncs) };
             let transport = cluster.network.join(NodeId(id));
-            let (node, running) = Node::over(config, id, log, transport, time.timer()).unwrap();
+            let (node, running) =
+                simulated::drive(config, id, log, transport, time.timer()).unwrap();
             nodes.push(node.clone());
             let (member, task) = over(node, time.timer());
             cluster.processes.push(join(running.map(Result::unwrap), task).map(drop).boxed_local());

@@ -12,7 +12,8 @@ fn a_former_holder_cannot_overwrite_its_successor() {
 }
 
 fn scene(fences: bool) -> Picture {
-    let (mut cluster, [a, b, _leader]) = Cluster::start(&["A", "file", "B"], ConsistentCore::over);
+    let (mut cluster, [a, b, _leader]) =
+        Cluster::start(&["A", "file", "B"], ConsistentCore::of_node);
     let mut file = File { tokens: fences.then(GenerationClock::default), author: "" };
     let first = cluster.run(a.lock("report")).unwrap();
     cluster.sequence.note("A", "gets the lock");
@@ -59,7 +60,7 @@ impl File {
 
 #[test]
 fn the_page_states_the_cost() {
-    let (mut cluster, [_a, _b, leader]) = Cluster::start(&[], ConsistentCore::over);
+    let (mut cluster, [_a, _b, leader]) = Cluster::start(&[], ConsistentCore::of_node);
     cluster.run(leader.put("first write", "")).unwrap();
     let cost = cluster.cost(|it| {
         let lock = it.run(leader.lock("report")).unwrap();

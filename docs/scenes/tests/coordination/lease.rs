@@ -11,7 +11,8 @@ fn the_claim_of_a_crashed_process_ends() {
 }
 
 fn scene(has_lease: bool) -> Picture {
-    let (mut cluster, [a, b, _leader]) = Cluster::start(&["A", "store", "B"], ConsistentCore::over);
+    let (mut cluster, [a, b, _leader]) =
+        Cluster::start(&["A", "store", "B"], ConsistentCore::of_node);
     let lease = has_lease.then(|| cluster.run(a.lease()).unwrap());
     if let Some(lease) = &lease {
         cluster.run(lease.put("owner", "A")).unwrap();
@@ -47,7 +48,7 @@ fn claim_if_free(cluster: &mut Cluster, b: &ConsistentCore) -> String {
 
 #[test]
 fn the_page_states_the_cost() {
-    let (mut cluster, [_a, _b, leader]) = Cluster::start(&[], ConsistentCore::over);
+    let (mut cluster, [_a, _b, leader]) = Cluster::start(&[], ConsistentCore::of_node);
     let mut leases = vec![cluster.run(leader.lease()).unwrap()];
     let grant = cluster.cost(|it| leases.push(it.run(leader.lease()).unwrap()));
     let renewal = cluster.cost(|it| it.wait(5000)).syncs;

@@ -16,7 +16,8 @@ fn a_resumed_watch_misses_no_change() {
 type Settings = BTreeMap<Bytes, Bytes>;
 
 fn scene(resumes: bool) -> Picture {
-    let (mut cluster, [a, b, _leader]) = Cluster::start(&["A", "store", "B"], ConsistentCore::over);
+    let (mut cluster, [a, b, _leader]) =
+        Cluster::start(&["A", "store", "B"], ConsistentCore::of_node);
     let mut copy = Settings::new();
     put(&mut cluster, &b, "limit", "100");
     let seen = receive(&mut cluster, &mut a.watch(Keys::prefix("")), &mut copy);
@@ -61,7 +62,7 @@ fn receive(cluster: &mut Cluster, watch: &mut Watch, copy: &mut Settings) -> Rev
 
 #[test]
 fn the_page_states_the_cost() {
-    let (mut cluster, [a, _b, leader]) = Cluster::start(&[], ConsistentCore::over);
+    let (mut cluster, [a, _b, leader]) = Cluster::start(&[], ConsistentCore::of_node);
     let write = |it: &mut Cluster| {
         it.run(leader.put("limit", "5")).unwrap();
     };

@@ -14,7 +14,7 @@ fn a_job_survives_its_worker() {
 
 fn scene(acks_last: bool) -> Picture {
     let (mut cluster, [a, b, leader]) =
-        Cluster::start(&["A", "queue", "B"], WorkQueue::<u32>::over);
+        Cluster::start(&["A", "queue", "B"], WorkQueue::<u32>::of_node);
     cluster.run(leader.send(JOB)).unwrap();
     cluster.sequence.note("queue", format!("has job {JOB}"));
     let first = cluster.run(a.with_visibility_timeout(TIMEOUT).receive()).unwrap();
@@ -46,7 +46,7 @@ fn scene(acks_last: bool) -> Picture {
 
 #[test]
 fn the_page_states_the_cost() {
-    let (mut cluster, [_a, _b, leader]) = Cluster::start(&[], WorkQueue::<u32>::over);
+    let (mut cluster, [_a, _b, leader]) = Cluster::start(&[], WorkQueue::<u32>::of_node);
     let one_job = |it: &mut Cluster| {
         it.run(leader.send(JOB)).unwrap();
         let received = it.run(leader.receive()).unwrap();

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorate::{Config, Data, DiskMachine, NodeId, OnDisk};
+use quorate::simulated::NodeConfig;
+use quorate::{Data, DiskMachine, NodeId, OnDisk};
 use quorate_book::{Bars, Color, Picture, contrast};
 use quorate_core::Instant;
 use quorate_partitioning::Xxh3;
@@ -64,7 +65,7 @@ fn start(node: u64, layout: Layout) -> Core<OnDisk<Profile>> {
     let mut log = quorate_wal::Config::default();
     log.initial_state = node.to_le_bytes().to_vec().into();
     let (log, _) = GroupStore::open_inline(Disk::new(), log).unwrap();
-    let config = Config::new(NodeId(node), "", (1..=6).map(|peer| (NodeId(peer), peer)));
+    let config = NodeConfig::new(NodeId(node), "", (1..=6).map(|peer| (NodeId(peer), peer)));
     let options = Options {
         config,
         layout,

@@ -98,7 +98,8 @@ pub(crate) struct Options {
     #[arg(value_parser = value_parser!(u32).range(1..))]
     pub(crate) max_store_mib: u32,
     /// Starts once from the readable records of damaged logs, and refills them from the other
-    /// nodes. Deleted rows may RETURN, so prefer an empty directory if other replicas exist.
+    /// nodes. Deleted rows may RETURN, so prefer an empty directory if other replicas exist. The
+    /// next start refuses this flag.
     #[arg(long)]
     pub(crate) accept_lost_records: bool,
     /// For tests: files in the directory of a node break its links and its disk.

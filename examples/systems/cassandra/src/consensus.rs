@@ -1,6 +1,7 @@
 //! The Raft node that orders the versions of the metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,18 +9,19 @@ use parking_lot::RwLock;
 use quorate::{Config, Host, NodeId, StateMachine, Status, StopError};
 use quorate_partitioning::hash::CassandraMurmur3;
 use quorate_replication::quorate_wal::data_dir::DataDir;
-use quorate_systems::{Failure, check_recovery, say, with_causes};
+use quorate_systems::{Failure, Site, check_recovery, say, with_causes};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::arguments::Options;
-use crate::directory::CATALOG;
+use crate::directory::{CATALOG, ROWS};
 use crate::metadata::{Metadata, Phase};
 
 pub(crate) struct Consensus {
     pub(crate) config: Config,
-    host: Host,
+    pub(crate) host: Host,
+    directory: PathBuf,
     raft: RwLock<quorate::Node<Register>>,
     /// Slightly outdated, so that no request waits for it.
     status: RwLock<Option<Status>>,
@@ -35,10 +37,14 @@ pub(crate) struct Register {
 }
 
 impl Consensus {
-    /// The settings of `host` must be those that `Site::host_config` returns for `config`.
-    pub(crate) async fn start(host: &Host, config: Config) -> Result<Self, Failure> {
-        let raft = RwLock::new(open(host, &config).await?);
-        Ok(Self { config, host: host.clone(), raft, status: RwLock::default() })
+    pub(crate) async fn start(host: &Host, site: &Site) -> Result<Self, Failure> {
+        Ok(Self {
+            config: site.config.clone(),
+            host: host.clone(),
+            directory: site.data.join(CATALOG),
+            raft: RwLock::new(quorate::Node::on(host, CATALOG).await?),
+            status: RwLock::default(),
+        })
     }
 
     pub(crate) fn raft(&self) -> quorate::Node<Register> {
@@ -84,20 +90,20 @@ impl Consensus {
 
     /// Restarts Raft whenever its peers can rebuild it. Succeeds once this node is removed.
     pub(crate) async fn supervise(&self) -> Result<(), Failure> {
-        let path = self.config.data.display();
+        let path = self.directory.display();
         loop {
             match self.raft().stopped().await {
                 Ok(()) | Err(StopError::Removed) => return Ok(()),
                 // The start sets the old files aside.
                 Err(StopError::WentBack) => {}
                 Err(StopError::Replaced | StopError::Superseded) => {
-                    DataDir::create(&self.config.data)?.set_aside(|_| true)?;
+                    DataDir::create(&self.directory)?.set_aside(|_| true)?;
                 }
                 Err(error) => return Err(format!("{path}: {}", with_causes(&error)).into()),
             }
 
             warn!("{path} is outdated, so the other nodes rebuild it");
-            let raft = open(&self.host, &self.config).await?;
+            let raft = quorate::Node::on(&self.host, CATALOG).await?;
             *self.raft.write() = raft;
         }
     }
@@ -122,49 +128,44 @@ impl StateMachine for Register {
     }
 }
 
-/// Opens the main part, with the settings of [`raft_config`] that the host does not pass on.
-async fn open(host: &Host, settings: &Config) -> Result<quorate::Node<Register>, Failure> {
-    let tune = |config: &mut Config| {
-        config.cluster = settings.cluster;
-        config.max_command_bytes = settings.max_command_bytes;
-        config.election_timeout = settings.election_timeout.clone();
-        config.request_timeout = settings.request_timeout;
-    };
-    Ok(quorate::Node::on_with(host, CATALOG, tune).await?)
-}
-
-/// Turns the configuration of a site into that of its Raft node.
-pub(crate) fn raft_config(site: &Config, options: &Options, known: Option<&Metadata>) -> Config {
-    let mut config = site.clone();
-    config.data.push(CATALOG);
-    config.cluster = Some(CassandraMurmur3::token(options.cluster_name.as_bytes()).cast_unsigned());
-    config.max_command_bytes = COMMAND_BYTES_MAX;
+/// Completes the settings of the host, for a node that has the `known` metadata.
+pub(crate) fn configure(site: &mut Site, options: &Options, known: Option<&Metadata>) {
+    let name = CassandraMurmur3::token(options.cluster_name.as_bytes()).cast_unsigned();
+    site.main_part().cluster = Some(name);
+    site.config.max_command_bytes = COMMAND_BYTES_MAX;
 
     // Slow links have a longer interval.
-    let election = config.election_timeout.start.max(options.gossip_interval);
-    config.election_timeout = election..election * 2;
-    config.request_timeout = election * 8;
+    let election = site.config.election_timeout.start.max(options.gossip_interval);
+    site.config.election_timeout = election..election * 2;
+    site.config.request_timeout = election * 8;
 
-    if let Some(metadata) = known {
-        // If all voters have lost their logs, they begin a new one for the metadata that they have.
-        config.founders = metadata.members_that(Phase::votes).into_iter().collect();
-        config.peers.retain(|id, _| *id == site.node || !metadata.is_gone(*id));
-        for id in &config.founders {
-            config.peers.entry(*id).or_insert_with(|| metadata.members[id].addresses.peers.clone());
+    let Some(metadata) = known else { return };
+    let voters = metadata.members_that(Phase::votes);
+    let Config { node, peers, .. } = &mut site.config;
+    peers.retain(|id, _| id == node || !metadata.is_gone(*id));
+    for id in &voters {
+        // A replacement may have the address of its dead node.
+        let address = &metadata.members[id].addresses.peers;
+        if !peers.values().any(|taken| taken == address) {
+            peers.entry(*id).or_insert_with(|| address.clone());
         }
     }
-    if !config.founders.contains(&config.node) {
-        config.founders.clear();
+    site.main_part().members = Some(voters.into_iter().collect());
+}
+
+/// Lets voters that have all lost their logs begin a new one, for the metadata that they have.
+pub(crate) fn accept_lost_log(site: &Site) -> Result<(), Failure> {
+    if site.data.join(ROWS).exists() && !site.data.join(CATALOG).exists() {
+        Host::builder(site.config.clone()).recover(None, &[])?;
     }
-    config
+    Ok(())
 }
 
 /// `--recover`: makes this node the only voter. It adds the other nodes as they start.
-pub(crate) async fn recover(mut config: Config) -> Result<(), Failure> {
-    config.founders.clear();
-    config.creates_directory = false;
-    check_recovery::<Register>(&config, "node").await?;
-    quorate::recover_alone(&config)?;
+pub(crate) async fn recover(site: &mut Site) -> Result<(), Failure> {
+    let open = async |host: &Host| quorate::Node::<Register>::on(host, CATALOG).await;
+    check_recovery(site, "node", open).await?;
+    quorate::recover_alone(&site.repair_config())?;
     say("recovered: start all surviving nodes without --recover, and then remove or replace the \
          dead ones");
     Ok(())

@@ -24,7 +24,7 @@ pub(crate) struct Origin {
 
 impl Origin {
     pub(crate) async fn find(site: &Site, options: &Options) -> Result<Self, Failure> {
-        let data = &site.config.data;
+        let data = &site.data;
         let name = &options.cluster_name;
         let own = describe(site, options)?;
         let mut metadata = load_metadata(data)?;

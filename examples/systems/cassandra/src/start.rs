@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, select_all, try_join_all};
+use quorate::host::Founding;
 use quorate_systems::{Failure, Interrupt, Layout, Spread, System, say};
 use tokio::time::sleep;
 
-use crate::consensus::{raft_config, recover};
+use crate::consensus::{configure, recover};
 use crate::directory::CATALOG;
 use crate::node::{Node, Running};
 use crate::origin::Origin;
@@ -43,11 +44,18 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
         origins = finding => origins?,
         () = interrupt.wait() => return Ok(()),
     };
+    for (site, origin) in layout.sites.iter_mut().zip(&origins) {
+        configure(site, options, origin.metadata.as_deref());
+        if arguments.common.id.is_some() {
+            // Even on loopback, the cluster may have further members in other processes.
+            site.config.founding = Founding::ByInit;
+        }
+    }
     if arguments.recover {
         let known = |index: usize| origins[index].metadata.as_deref();
         let version = |index: &usize| known(*index).map(|it| it.lineage.head.number);
         let newest = (0..origins.len()).max_by_key(version).unwrap_or(0);
-        return recover(raft_config(&layout.sites[newest].config, options, known(newest))).await;
+        return recover(&mut layout.sites[newest]).await;
     }
 
     // A signal waits for the starts, which could otherwise recreate a temporary directory.
@@ -107,6 +115,9 @@ const READINESS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SYSTEM: System = System {
     name: "mini-cassandra",
     main_part: CATALOG,
+    has_main_subdirectory: true,
+    // `Node::found` calls `init`, once it has heard of no cluster.
+    founds_at_start: false,
     port: 9042,
     authenticates_clients: false,
     spread: Spread::Hosts,

@@ -267,6 +267,8 @@ async fn a_damaged_only_copy_keeps_its_readable_rows() {
     assert_like(fs::read_to_string(store.join("damaged-1/LOST")).unwrap(), "lost: .. checksum");
 
     assert!(cassandra.cluster.stop(1));
+    let repeat = cassandra.cluster.start(1, &["--accept-lost-records"]).unwrap_err();
+    assert_like(repeat, "has used --accept-lost-records already");
     cassandra.restart(1);
     cassandra.wait_for_rows(1, ONE, COUNT, &["99"]).await;
 }

@@ -219,9 +219,16 @@ async fn an_emptied_founder_copies_from_the_nodes_that_joined_later() {
     cassandra.wait_until_whole().await;
     cassandra.set_factor(1, 3).await;
 
+    // Without a seed, the founder neither joins nor founds a second cluster.
+    cassandra.wipe(1);
+    cassandra.restart(1);
+    cassandra.wait_for_report(1, "which --peers lacks").await;
+    assert_like(cassandra.get(1, "/readyz").await, "503 .. pass --seed");
+
+    let seed = format!("--seed={}", cassandra.cluster.address(2));
     for id in [1, 3] {
         cassandra.wipe(id);
-        cassandra.restart(id);
+        cassandra.try_start(id, &[&seed]).unwrap();
         cassandra.wait_until_whole().await;
         assert_eq!(cassandra.rows(id, ONE, COUNT).await, ["50"]);
         cassandra.create_at(id, &format!("after{id}"), 1).await;
@@ -233,7 +240,7 @@ async fn an_emptied_founder_copies_from_the_nodes_that_joined_later() {
     for id in [2, 3] {
         cassandra.restart(id);
     }
-    cassandra.wait_for_report(1, "move its directory away").await;
+    cassandra.wait_for_report(1, "Move the wrong directory away").await;
     cassandra.wait_for_rows(2, QUORUM, COUNT, &["50"]).await;
     eventually(async || cassandra.cluster.exit_code(1) == Some(1)).await;
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::coordination::{Applied, Command, ConsistentCore, Failed, Refused, Revision, Store};
-use quorate::{Config, Host, Node, NodeId, StartError, Status};
+use quorate::{Host, Node, NodeId, StartError, Status, Tuning};
 use quorate_systems::run_blocking;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -74,21 +74,13 @@ pub(crate) enum Consistency {
 }
 
 impl Member {
-    /// Starts the node, and adds the background work of the member to `tasks`. `cluster` is the
-    /// name with which it bootstraps.
+    /// Starts the node, and adds the background work of the member to `tasks`.
     pub(crate) async fn start(
         host: Host,
-        cluster: Option<u64>,
         settings: Settings,
         tasks: &mut JoinSet<()>,
     ) -> std::result::Result<Arc<Self>, StartError> {
-        let tune = |config: &mut Config| {
-            config.cluster = cluster;
-            config.max_command_bytes = COMMAND_BYTES_MAX;
-            config.max_requests = settings.max_client_requests + RESERVED_REQUESTS;
-            config.request_timeout = REQUEST_TIMEOUT;
-        };
-        let core = ConsistentCore::on_keeping_leases(&host, PART, tune).await?;
+        let core = ConsistentCore::on_keeping_leases(&host, PART, |_| {}).await?;
 
         let member = Arc::new(Self {
             id: host.node(),
@@ -243,6 +235,13 @@ impl Member {
     }
 }
 
+pub(crate) fn tune(tuning: &mut Tuning, max_client_requests: usize) {
+    tuning.max_command_bytes = COMMAND_BYTES_MAX;
+    tuning.max_requests = max_client_requests + RESERVED_REQUESTS;
+    tuning.request_timeout = REQUEST_TIMEOUT;
+    tuning.revisions_from_one = true;
+}
+
 pub(crate) const PART: &str = "keys";
 
 /// The oldest version that kubeadm 1.34 accepts. From 3.5.13 on, Kubernetes serves consistent lists
@@ -253,7 +252,7 @@ pub(crate) const ETCD_VERSION: &str = "3.5.24";
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(4500);
 
 /// A request has up to 1.5 MiB, and its command may name a key several times.
-pub(crate) const COMMAND_BYTES_MAX: usize = 2 << 20;
+const COMMAND_BYTES_MAX: usize = 2 << 20;
 
 /// Clients cannot take these, so leases are renewed and ended under any load.
 const RESERVED_REQUESTS: usize = 1000;

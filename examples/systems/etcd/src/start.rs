@@ -16,7 +16,7 @@ use tracing::warn;
 use self::ports::Ports;
 use self::restore::Backup;
 use crate::arguments::Url;
-use crate::member::{Member, PART, Settings};
+use crate::member::{self, Member, PART, Settings};
 use crate::{Arguments, demo, wire};
 
 /// Runs the program with the arguments of this process, until it is interrupted or a member fails.
@@ -39,6 +39,8 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
     let system = System {
         name: "mini-etcd",
         main_part: PART,
+        has_main_subdirectory: false,
+        founds_at_start: true,
         port: 2379,
         authenticates_clients: arguments.authenticates_clients(),
         spread: Spread::Ports,
@@ -48,12 +50,13 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
 
     let mut layout = Layout::open(&arguments.common, system)?;
     for site in &mut layout.sites {
-        site.config.cluster = arguments.cluster;
+        site.main_part().cluster = arguments.cluster;
+        member::tune(&mut site.config, arguments.max_client_requests.into());
         let listen = arguments.placement.listen_peer_urls.as_ref();
         site.config.listen = listen.map(|url| url.address.clone());
     }
     if arguments.recover {
-        return restore::recover(&layout.sites[0].config).await;
+        return restore::recover(&mut layout.sites[0]).await;
     }
 
     let mut members = Vec::new();
@@ -89,7 +92,7 @@ async fn start_member(
     // With etcd's own flags for TLS, the ports for clients alone decide, as in etcd.
     let needs_certificate = site.requires_tls() && arguments.common.peer_tls.is_none();
     let host = site.start_host().await?;
-    let Site { config, listener, .. } = site;
+    let Site { config, data, listener, .. } = site;
     let ports = ports.take(listener);
 
     let own_url = Url { has_tls: ports[0].tls.is_some(), address };
@@ -104,11 +107,11 @@ async fn start_member(
         progress_interval: arguments.watch_progress_notify_interval,
     };
     let mut tasks = JoinSet::new();
-    let member = Member::start(host, config.cluster, settings, &mut tasks).await?;
+    let member = Member::start(host, settings, &mut tasks).await?;
     let served = Arc::clone(&member);
     tasks.spawn(async move {
         // If the peers run as another cluster, serving alone would split the brain.
-        restore::add_peers(&served, &config).await;
+        restore::add_peers(&served, &data, &config.peers).await;
         join_all(ports.into_iter().map(|port| wire::serve(Arc::clone(&served), port))).await;
     });
     Ok((member, tasks))
@@ -136,9 +139,6 @@ async fn wait_for_end(member: Arc<Member>, tasks: JoinSet<()>) -> Result<(), Fai
     match member.node().stopped().await {
         Ok(()) => {}
         Err(StopError::Removed) => warn!("{name}: removed from the cluster"),
-        Err(error @ StopError::Yielded { .. }) => {
-            return Err(format!("{name}: {error} without --restore").into());
-        }
         Err(error) => return Err(format!("{name}: {}", with_causes(&error)).into()),
     }
     tokio::time::sleep(LAST_ANSWERS).await;

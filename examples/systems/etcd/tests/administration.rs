@@ -11,6 +11,11 @@ use crate::kit::start;
 use crate::releases::Etcd;
 
 #[test]
+fn empty_nodes_found_a_cluster_unless_one_joins() {
+    administration::found_on_a_network::<Etcd>(false).unwrap();
+}
+
+#[test]
 fn peers_and_administrators_with_wrong_certificates_are_refused_and_logged() {
     administration::refuse_wrong_certificates::<Etcd>().unwrap();
 }

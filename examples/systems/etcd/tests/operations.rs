@@ -2,12 +2,15 @@
 
 use std::fs;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use futures::{TryStreamExt as _, stream};
 use mini_etcd::client::Client;
 use mini_etcd::proto::*;
 use quorate_harness::{Process, Signal};
+use quorate_systems::administration::Administrator;
 use quorate_systems::{Cluster, Ports};
+use tokio::time::timeout;
 use tonic::Code;
 
 use crate::kit::{PROGRAM, assert_error, compact, delete, fill, members, put, range, start, until};
@@ -55,6 +58,10 @@ async fn a_follower_and_a_leader_can_remove_themselves() {
         let client = Client::new(cluster.address(id));
         let answer: MembersResponse = client.call("MemberRemove", MemberId { id }).await.unwrap();
         assert_eq!(answer.members.len(), remaining);
+
+        let administrator = Administrator::connect(&cluster, (leader + 1) % 3 + 1, None);
+        let administrator = administrator.await.unwrap();
+        until(async || administrator.statuses().await.unwrap().len() == remaining).await;
     }
 }
 
@@ -92,11 +99,13 @@ async fn a_whole_snapshot_starts_a_new_cluster_with_higher_revisions() {
     // With the forgotten flag and a new disk, the first member must not serve a second cluster.
     fs::remove_dir_all(restored.directory(1)).unwrap();
     restored.start(1, &arguments).unwrap();
+    let reason = "belong to another cluster than this data directory";
+    until(async || restored.log(1).contains(reason)).await;
     let alone = Client::new(restored.address(1));
-    let answer = alone.status().await;
-    assert!(answer.is_err(), "{answer:?}");
-    until(async || restored.log(1).contains("again without --restore")).await;
+    let answer = timeout(Duration::from_secs(3), alone.status()).await;
+    assert!(!matches!(answer, Ok(Ok(_))), "{answer:?}");
 
+    restored.kill(1);
     fs::remove_dir_all(restored.directory(1)).unwrap();
     restored.start(1, &[]).unwrap();
     let rebuilt = Client::new(restored.address(1));

@@ -3,16 +3,18 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use futures::future::join_all;
 use kafka_protocol::messages::add_raft_voter_request::Listener;
 use kafka_protocol::messages::{AddRaftVoterRequest, MetadataRequest, UnregisterBrokerRequest};
 use kafka_protocol::protocol::Request;
-use quorate::{Node, Reason};
+use quorate::{Client, ClientConfig, ClusterId, Config, Node};
 use quorate_systems::{Failure, say};
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use crate::api::text;
+use crate::broker::CATALOG;
 use crate::catalog::{Catalog, Endpoint};
 use crate::client;
 use crate::errors::Error;
@@ -20,6 +22,7 @@ use crate::errors::Error;
 /// Asks the broker at `bootstrap` to add `node`, whose peers reach it at `own`.
 pub(crate) async fn join(
     node: &Node<Catalog>,
+    config: &Config,
     own: &Endpoint,
     bootstrap: &Endpoint,
 ) -> Result<(), Failure> {
@@ -30,12 +33,7 @@ pub(crate) async fn join(
     while node.status().await.is_ok_and(|status| status.raft.last_index.0 == 0) {
         sleep(POLL_INTERVAL).await;
         let status = node.status().await?;
-        let found = status.peer_problems.iter().find_map(|problem| match problem.reason {
-            Reason::NotAdded { identity } => Some(identity),
-            _ => None,
-        });
-
-        let obstacle = if let Some(identity) = status.identity.or(found) {
+        let obstacle = if let Some(identity) = find_identity(config).await {
             request.voter_id = status.raft.id.0.try_into()?;
             request.cluster_id = Some(text(&format!("{:016x}", identity.0)));
             match call(bootstrap, &request).await {
@@ -50,7 +48,7 @@ pub(crate) async fn join(
                 Err(failure) => failure.to_string(),
             }
         } else {
-            "no other broker of --peers has answered".to_owned()
+            "no other broker of --peers has answered; with TLS, use `quorate add`".to_owned()
         };
         if obstacle != reported {
             warn!("{}: waiting to join: {obstacle}", status.raft.id);
@@ -58,6 +56,16 @@ pub(crate) async fn join(
         }
     }
     Ok(())
+}
+
+/// Asks the peers for their cluster as a client, because they admit no peer that is not added.
+async fn find_identity(config: &Config) -> Option<ClusterId> {
+    let statuses = config.peers.values().map(async |address| {
+        let mut of_client = ClientConfig::new([address]);
+        of_client.part = Some(CATALOG.to_owned());
+        Client::<()>::new(of_client).ok()?.status().await.ok()
+    });
+    join_all(statuses).await.into_iter().find_map(|status| status?.identity)
 }
 
 /// Removes the broker `id`, and prints the progress.

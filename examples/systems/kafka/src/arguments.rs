@@ -51,6 +51,7 @@ pub(crate) struct Options {
     failure_timeout_ms: u64,
     /// Lets this broker lead these partitions if they find no leader after this start, or one with
     /// another history. Messages that it lacks are LOST, and only saved in files of the others.
+    /// The next start refuses this flag.
     #[arg(long, value_name = "TOPIC[:PARTITION],..", value_delimiter = ',')]
     #[arg(value_parser = parse_selection)]
     pub(crate) take_over: Vec<Selection>,

@@ -29,6 +29,9 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
     let system = System {
         name: "mini-kafka",
         main_part: CATALOG,
+        has_main_subdirectory: true,
+        // Kafka needs `kafka-storage format`.
+        founds_at_start: false,
         port: 9092,
         authenticates_clients: false,
         spread: Spread::Ports,
@@ -36,7 +39,7 @@ async fn serve(arguments: &Arguments, mut interrupt: Interrupt) -> Result<(), Fa
     let mut layout = Layout::open(common, system)?;
     if arguments.recover {
         return tokio::select! {
-            outcome = recover(layout.sites.remove(0).config) => outcome,
+            outcome = recover(layout.sites.remove(0)) => outcome,
             () = interrupt.wait() => Err("the recovery was interrupted".into()),
         };
     }

@@ -35,6 +35,8 @@ async fn a_take_over_lowers_committed_and_pending_offsets_once() {
     // As in Kafka, a group may commit any offset, and an ordinary election keeps it.
     attach(&kafka, &mut producer, 100).await;
     producer.finish(&kafka, COMMIT).await;
+    let repeat = kafka.cluster.start(2, &["--take-over", TOPIC]).unwrap_err().to_string();
+    assert!(repeat.contains("has used --take-over already"), "{repeat}");
     kafka.restart(2);
     kafka.produce(6, &["newer"]).await;
     assert_eq!(group_offset(&kafka, STABLE).await, Ok(100));

@@ -65,7 +65,8 @@ async fn the_http_port_has_probes_and_the_metrics_of_partitions() {
     assert!(get("/other").await.contains("404"));
     let metrics = get("/metrics").await;
     let mark = r#"kafka_high_water_mark{topic="orders",partition="0"} 2"#;
-    for line in ["quorate_is_leader 1", "kafka_leaders 1", "kafka_problems 0", mark, "# EOF"] {
+    let leader = r#"quorate_is_leader{part="catalog"} 1"#;
+    for line in [leader, "kafka_leaders 1", "kafka_problems 0", mark, "# EOF"] {
         assert!(metrics.lines().any(|it| it == line), "{line} is missing in {metrics}");
     }
     assert!(metrics.contains("kafka_under_replicated 0"));

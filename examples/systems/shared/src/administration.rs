@@ -1,4 +1,4 @@
-//! Checks the services that each system gets from its host: TLS, membership changes and backups.
+//! Checks the services that each system gets from its host: founding, TLS, members and backups.
 //!
 //! The scenarios use the [`Subject`] of a system to write and read its data.
 
@@ -8,12 +8,41 @@ mod certificates;
 use std::fs;
 
 use quorate::TlsConfig;
+use quorate::host::Init;
 use quorate_harness::wait;
 
 pub use self::administrator::Administrator;
 pub use self::certificates::Certificates;
 use crate::releases::{Load, Nodes, Subject, TIMEOUT_SECONDS, attempt, insist};
 use crate::{Cluster, Failure, Ports};
+
+/// Starts three empty nodes as on a network, first with `--join` at one of them.
+///
+/// # Errors
+///
+/// If they found a cluster despite `--join`, or without `quorate init` although they `need_init`.
+pub fn found_on_a_network<S: Subject>(need_init: bool) -> Result<(), Failure> {
+    let mut cluster = Cluster::found(S::PROGRAM, 0, &[])?;
+    // The system resolves this to 127.0.0.1, but a host takes it for the name of another machine.
+    cluster.peer_host = "127.1";
+    for id in 1..=3 {
+        cluster.add(id, Ports::reserve(2)?);
+    }
+    cluster.start(3, &[S::ARGUMENTS, &["--join"]].concat())?;
+    cluster.start(2, S::ARGUMENTS)?;
+    cluster.start(1, S::ARGUMENTS)?;
+    expect_line(&cluster, 1, 0, "n3 is set to only join")?;
+
+    cluster.start(3, S::ARGUMENTS)?;
+    if need_init {
+        expect_line(&cluster, 3, 0, "`quorate init`")?;
+        let init = insist(async || Administrator::connect(&cluster, 2, None).await?.init().await)?;
+        if init != Init::Founded {
+            return Err("the nodes have founded a cluster by themselves".into());
+        }
+    }
+    write_first_item::<S>(&cluster).map(drop)
+}
 
 /// Runs three nodes with TLS, and lets a peer and administrators with wrong certificates call them.
 ///

@@ -19,6 +19,8 @@ pub struct Cluster {
     processes: Nodes,
     /// For each node, its port for peers and that for clients.
     ports: BTreeMap<u64, Ports>,
+    /// The host in each entry of `--peers`.
+    pub(crate) peer_host: &'static str,
     root: TempDir,
 }
 
@@ -39,7 +41,8 @@ impl Cluster {
         let root = TempDir::with_prefix("quorate-cluster")?;
         let program = program.as_ref().to_owned();
         let processes = Nodes::new(root.path());
-        let mut cluster = Self { program, processes, ports: BTreeMap::new(), root };
+        let mut cluster =
+            Self { program, processes, ports: BTreeMap::new(), peer_host: "127.0.0.1", root };
         for id in 1..=count {
             cluster.add(id, Ports::reserve(2)?);
         }
@@ -94,7 +97,8 @@ impl Cluster {
         arguments: &[&str],
     ) -> Result<(), Failure> {
         self.kill(id);
-        let peer = |id: &u64| format!("{id:x}={}", self.peer_address(*id));
+        let peer =
+            |id: &u64| format!("{id:x}={}:{}", self.peer_host, self.peer_address(*id).port());
         let peers: Vec<String> = peers.iter().map(peer).collect();
         self.processes.clear_log(id);
         let mut command = Command::new(&self.program);

@@ -5,6 +5,7 @@
 //! | `SYSTEM` | the owner: `node 2 of mini-etcd`, or `3 nodes of mini-etcd` with `n1` to `n3` |
 //! | `PEERS` | for several nodes, the address of each one for its peers |
 //! | `_host/` | in the directory of each node, the files of its host |
+//! | `USED_FLAG` | in the directory of a node, a flag for one start that the last start has had |
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -152,7 +153,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
         let node = NodeId(0x1a);
-        let mut config = quorate::HostConfig::new(node, path.join(HOST), [(node, "127.0.0.1:0")]);
+        let mut config = quorate::Config::new(node, path.join(HOST), [(node, "127.0.0.1:0")]);
         config.cluster = "mini-sql".to_owned();
         quorate::Host::start(config).await.unwrap().stop().await;
 

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 
+use quorate::host::Founding;
 use quorate::{Config, NodeId, TlsStage};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
+use crate::site::HOST;
 use crate::{Arguments, Failure, Ports, Site, directory, listener, report};
 
 /// The facts about a system that its layout depends on.
@@ -17,6 +19,10 @@ pub struct System {
     pub name: &'static str,
     /// The name of the part with Raft, whose members are the nodes. Backups store it.
     pub main_part: &'static str,
+    /// Whether that part has a subdirectory with its name, and not the directory of the node.
+    pub has_main_subdirectory: bool,
+    /// Whether empty nodes found a cluster on any network. Otherwise only those on loopback do.
+    pub founds_at_start: bool,
     /// The usual port of the original.
     pub port: u16,
     /// Whether clients must prove who they are.
@@ -77,10 +83,19 @@ impl Layout {
             None => layout.all_nodes(count.into(), &data, system)?,
         };
         for ((mut config, listener), offset) in configs.into_iter().zip(listeners).zip(0..) {
+            let data = config.data.clone();
+            config.data.push(HOST);
+            config.cluster = system.name.to_owned();
             config.tls = arguments.tls_of(config.node);
             config.trusts_network = arguments.trust_network;
-            let http = http.map(|first| shifted(first, offset)).transpose()?;
-            layout.sites.push(Site { config, listener, system, http });
+            if let Some(first) = http {
+                config.http_address = Some(shifted(first, offset)?.to_string());
+            }
+
+            let subdirectory = system.has_main_subdirectory.then(|| data.join(system.main_part));
+            let mut site = Site { config, data: data.clone(), listener, system };
+            site.main_part().data = subdirectory.or(Some(data));
+            layout.sites.push(site);
         }
 
         if layout.temporary.is_some() {
@@ -127,7 +142,7 @@ impl Layout {
         }
         self.lock = Some(directory::claim(data, &format!("node {:x} of {}", id.0, system.name))?);
         if arguments.join {
-            config.founders.clear();
+            config.founding = Founding::Never;
         }
         Ok(config)
     }

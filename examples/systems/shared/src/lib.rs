@@ -32,4 +32,4 @@ pub use quorate_harness::Ports;
 pub use quorate_wal::disk::DirectoryLock;
 pub use readiness::report_readiness;
 pub use recovery::check_recovery;
-pub use site::{Site, cannot_restore, check_backup, start_host};
+pub use site::{Site, cannot_restore, check_backup};

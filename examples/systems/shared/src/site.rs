@@ -3,58 +3,79 @@
 use std::fs::File;
 use std::io::BufReader;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use quorate::host::PartConfig;
-use quorate::{Config, Host, HostConfig};
+use quorate::host::{Founding, PartConfig};
+use quorate::{Config, Host};
 use quorate_transport::Tokio;
+use quorate_wal::data_dir::DataDir;
 use tokio::net::TcpListener;
+use tokio::time::sleep;
 
 use crate::{Failure, System, resolve, with_causes};
 
 /// The settings and the client port of one node.
 #[derive(Debug)]
 pub struct Site {
-    /// Its id, directory, peers and certificates, as a `Node` without a host would have them.
+    /// The settings of its host.
     pub config: Config,
+    /// Its directory, which contains that of the host.
+    pub data: PathBuf,
     /// Its open port for clients.
     pub listener: TcpListener,
     pub(crate) system: System,
-    /// The address of `--http`.
-    pub(crate) http: Option<SocketAddr>,
 }
 
 impl Site {
-    /// Starts the host of a system whose main part has the directory of the node.
+    /// Returns the settings of the part with Raft.
+    pub fn main_part(&mut self) -> &mut PartConfig {
+        self.config.parts.entry(self.system.main_part.to_owned()).or_default()
+    }
+
+    /// Starts the host on the present runtime, so that a request and its messages share a thread.
     ///
     /// # Errors
     ///
     /// If a port is in use, or the certificates are unusable.
     pub async fn start_host(&self) -> Result<Host, Failure> {
-        start_host(self.host_config(&self.config)).await
+        let host = Host::builder(self.config.clone()).runtime(Tokio).start().await?;
+        if self.system.founds_at_start && self.config.founding != Founding::Never {
+            let host = host.clone();
+            tokio::spawn(async move {
+                // The status of the host reports the obstacle, such as a peer that is down.
+                while host.init().await.is_err() {
+                    sleep(INIT_PAUSE).await;
+                }
+            });
+        }
+        Ok(host)
     }
 
-    /// Returns the settings of a host whose main part has the directory, the peers and the initial
-    /// members of `main`. That is `config`, or a copy for a part with its own subdirectory.
+    /// Returns the settings for functions such as `recover_alone`, which repair the part `main`.
     #[must_use]
-    pub fn host_config(&self, main: &Config) -> HostConfig {
-        let System { name, main_part, .. } = self.system;
-        let mut host = HostConfig::new(main.node, self.config.data.join(HOST), main.peers.clone());
-        host.cluster = name.to_owned();
-        host.listen.clone_from(&main.listen);
-        host.tls.clone_from(&main.tls);
-        host.trusts_network = main.trusts_network;
-        host.http_address = self.http.map(|address| address.to_string());
+    pub fn repair_config(&self) -> Config {
+        let mut config = self.config.clone();
+        config.parts = [("main".to_owned(), config.parts[self.system.main_part].clone())].into();
+        config
+    }
 
-        let mut part = PartConfig::default();
-        part.data = Some(main.data.clone());
-        host.bootstrap = !main.founders.is_empty();
-        if host.bootstrap {
-            part.members = Some(main.founders.clone());
+    /// Notes whether this start has `flag`, which accepts a loss and is meant for one start.
+    ///
+    /// # Errors
+    ///
+    /// If the last start has had the flag too. It would otherwise excuse the next accident.
+    pub fn consume_flag(&self, flag: &str, is_set: bool) -> Result<(), Failure> {
+        let files = DataDir::create(&self.data)?;
+        if !is_set {
+            return Ok(files.remove(USED_FLAG)?);
         }
-        host.main_part = Some(main_part.to_owned());
-        host.parts.insert(main_part.to_owned(), part);
-        host
+        if files.read(USED_FLAG)?.is_some() {
+            let file = self.data.join(USED_FLAG);
+            let remedy = format!("leave it out, or delete {} to use it again", file.display());
+            return Err(format!("the last start has used {flag} already: {remedy}").into());
+        }
+        Ok(files.replace(USED_FLAG, flag.as_bytes())?)
     }
 
     /// `--restore`: stages a file of `quorate backup`, which the start of the host imports.
@@ -65,7 +86,7 @@ impl Site {
     pub fn restore(&self, file: &Path) -> Result<(), Failure> {
         self.check_empty()?;
         let backup = BufReader::new(File::open(file)?);
-        let restored = Host::builder(self.host_config(&self.config)).restore(backup, &[]);
+        let restored = Host::builder(self.config.clone()).restore(backup, &[]);
         restored.map(drop).map_err(|error| cannot_restore(file, &error))
     }
 
@@ -75,7 +96,7 @@ impl Site {
     ///
     /// If a node has run in the directory.
     pub fn check_empty(&self) -> Result<(), Failure> {
-        let data = &self.config.data;
+        let data = &self.data;
         if data.join("NODE").exists() {
             let remedy = "leave out --restore, or empty the directory to restore it";
             return Err(format!("{} has data already: {remedy}", data.display()).into());
@@ -112,15 +133,6 @@ impl Site {
     }
 }
 
-/// Starts a host on the present runtime, so that a request and its messages share a thread.
-///
-/// # Errors
-///
-/// If a port is in use, or the certificates are unusable.
-pub async fn start_host(config: HostConfig) -> Result<Host, Failure> {
-    Ok(Host::builder(config).runtime(Tokio).start().await?)
-}
-
 /// Reads all of the file of `--restore`. Call it before a directory is touched.
 ///
 /// # Errors
@@ -147,3 +159,6 @@ pub fn cannot_restore(file: &Path, cause: &dyn std::error::Error) -> Failure {
 
 /// The directory of the host, inside that of its node.
 pub(crate) const HOST: &str = "_host";
+
+const USED_FLAG: &str = "USED_FLAG";
+const INIT_PAUSE: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use quorate::{Config, Host, StopError};
+use quorate::{Host, StopError, Tuning};
 use quorate_redb::Redb;
 use quorate_shards::Shards;
 use quorate_systems::{Failure, Interrupt, Layout, Site, Spread, System};
@@ -70,7 +70,7 @@ impl Running {
             site.restore(file)?;
         }
         let host = site.start_host().await?;
-        let tune = |config: &mut Config| {
+        let tune = |config: &mut Tuning| {
             config.max_range_bytes = arguments.max_range_bytes.unwrap_or(config.max_range_bytes);
         };
         let layout = quorate_shards::Layout::ordered();
@@ -118,6 +118,9 @@ const LAST_ANSWERS: Duration = Duration::from_millis(200);
 const SYSTEM: System = System {
     name: "mini-sql",
     main_part: "tables",
+    has_main_subdirectory: false,
+    // PostgreSQL needs `initdb`, and CockroachDB `init`.
+    founds_at_start: false,
     port: 5432,
     authenticates_clients: false,
     spread: Spread::Ports,

@@ -8,6 +8,11 @@ use crate::kit::{PROGRAM, connect, lines, start};
 use crate::releases::query;
 
 #[test]
+fn only_init_founds_a_cluster_on_a_network() {
+    administration::found_on_a_network::<Bank>(true).unwrap();
+}
+
+#[test]
 fn peers_and_administrators_with_wrong_certificates_are_refused_and_logged() {
     administration::refuse_wrong_certificates::<Bank>().unwrap();
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::{Config, NodeId};
+use quorate::{Config, Host, NodeId};
 use quorate_redb::Redb;
 use quorate_shards::transactions::{Isolation, Rows, Transactions, TransactionsConfig};
 use quorate_shards::{KeyRange, Layout, Shards};
@@ -88,7 +88,9 @@ async fn start_with_config() -> (Cluster, Config) {
     let peers = [(NodeId(1), ports.addresses()[0].to_string())];
     let mut cluster = Cluster::found(PROGRAM, 0, &[]).unwrap();
     cluster.add(1, ports);
-    let config = Config::new(NodeId(1), cluster.directory(1), peers);
+    let mut config = Config::new(NodeId(1), cluster.directory(1).join("_host"), peers);
+    config.cluster = "mini-sql".to_owned();
+    config.parts.entry("tables".to_owned()).or_default().data = Some(cluster.directory(1));
 
     cluster.start(1, &[]).unwrap();
     insist(cluster.address(1), "SHOW TABLES").await;
@@ -97,13 +99,13 @@ async fn start_with_config() -> (Cluster, Config) {
 
 /// Opens the directory of a stopped node, and counts the keys after the definitions.
 async fn count_keys(config: &Config) -> usize {
-    let shards = Shards::<Rows>::start(config.clone(), Layout::ordered(), Redb::new());
-    let shards = shards.await.unwrap();
-    let transactions = Transactions::new(shards.clone(), TransactionsConfig::default());
+    let host = Host::start(config.clone()).await.unwrap();
+    let shards = Shards::<Rows>::on(&host, "tables", Layout::ordered(), Redb::new()).await.unwrap();
+    let transactions = Transactions::new(shards, TransactionsConfig::default());
     let mut transaction = transactions.begin(Isolation::Snapshot).await.unwrap();
     let page = transaction.scan(KeyRange::new(vec![2], vec![4]), 1000).await.unwrap();
     assert_eq!(page.next, None);
-    shards.stop().await;
+    host.stop().await;
     page.items.len()
 }
 

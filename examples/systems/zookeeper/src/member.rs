@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use quorate::coordination::Expiry;
-use quorate::{Commands, Config, Host, Node, NodeId};
+use quorate::{Commands, Host, Node, NodeId, Tuning};
 use quorate_core::{Instant, Timer as _};
 use quorate_systems::{Failure, report_readiness};
 use quorate_transport::TokioTimer;
@@ -61,7 +61,7 @@ impl Member {
         settings: Settings,
         tasks: &mut JoinSet<()>,
     ) -> Result<Arc<Self>, Failure> {
-        let tune = |config: &mut Config| {
+        let tune = |config: &mut Tuning| {
             config.max_command_bytes = COMMAND_BYTES_MAX;
             config.election_timeout = settings.election_timeout()..2 * settings.election_timeout();
             config.heartbeat_interval = HEARTBEAT_INTERVAL;

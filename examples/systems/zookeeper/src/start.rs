@@ -92,6 +92,8 @@ async fn wait_for_end(member: &Member) -> Result<(), Failure> {
 const SYSTEM: System = System {
     name: "mini-zookeeper",
     main_part: PART,
+    has_main_subdirectory: false,
+    founds_at_start: true,
     port: 2181,
     authenticates_clients: false,
     spread: Spread::Ports,

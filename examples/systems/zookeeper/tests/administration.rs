@@ -5,6 +5,11 @@ use quorate_systems::administration;
 use crate::releases::Ensemble;
 
 #[test]
+fn empty_nodes_found_a_cluster_unless_one_joins() {
+    administration::found_on_a_network::<Ensemble>(false).unwrap();
+}
+
+#[test]
 fn peers_and_administrators_with_wrong_certificates_are_refused_and_logged() {
     administration::refuse_wrong_certificates::<Ensemble>().unwrap();
 }

@@ -118,8 +118,9 @@ enum Steps {
 impl Sagas {
     /// Runs sagas as the part `name` of `host`, such as a `quorate::Host`. Each host has its own
     /// sagas, and their log is not replicated. If its directory is lost, no step runs until an
-    /// operator decides. An old copy of the directory stops once it reaches a host that has seen a
-    /// later state. A rollback of less than about 5 s may go unnoticed.
+    /// operator decides. After a restart, no step runs until another host has answered, if there is
+    /// one. An old copy of the directory stops once it reaches a host that has seen a later state.
+    /// A rollback of less than about 5 s may go unnoticed.
     ///
     /// **Ids are unique only within one host.** A start that is repeated at another host runs a
     /// second saga, so send each id to one host, also after a failure.

@@ -89,6 +89,10 @@ impl<D: Disk> Witness for Run<D> {
 
     fn check(&self, peer: NodeId, recalled: Claim) -> Verdict {
         let mut state = self.state.lock();
+        // Two different nodes include one that is not this node, so the set stays small.
+        if state.checked_by.len() < 2 {
+            state.checked_by.insert(peer);
+        }
         if recalled.directory != self.history.current().directory || state.logs.is_empty() {
             return Verdict::OtherDirectory;
         }

@@ -7,25 +7,19 @@ use crate::compat::files;
 /// All nodes start without their volumes, and have `creates_directory` turned off.
 pub(super) fn wrong_paths(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     unmount_all(trial)?;
-    if trial.is_on_hosts() {
-        // Hosts need no setting for this.
-        trial.start_nodes(&[1, 2, 3])?;
-        trial.expect_all_held("correct `data`")?;
-        trial.cluster.kill_all();
-    } else {
-        for node in 1..=3 {
-            trial.restart_with(node, "--needs-directory")?;
-            trial.expect_report(node, &["creates_directory"])?;
-        }
+    for node in 1..=3 {
+        trial.restart_with(node, "--needs-init")?;
     }
+    trial.expect_all_held("correct `data`")?;
+    trial.cluster.kill_all();
 
     for node in 1..=3 {
         trial.restore_snapshot(node)?;
-        trial.restart_with(node, "--needs-directory")?;
+        trial.restart_with(node, "--needs-init")?;
     }
     trial.put("last")?;
     trial.expect_all_writes()?;
-    Ok("the starts are refused, and the right paths work".to_owned())
+    Ok("the nodes wait, and the right paths work".to_owned())
 }
 
 /// n3 gets the directory of n3 of a later deployment, which has the same settings.

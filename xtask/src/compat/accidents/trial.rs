@@ -140,10 +140,9 @@ impl<'a, 'b> Trial<'a, 'b> {
         self.program.hosting != Hosting::Alone
     }
 
-    /// Returns the directory of the handle, which is below that of its host if it has one.
+    /// Returns the directory of the handle, which is below that of its host.
     pub(super) fn handle_data(&self, node: u64) -> PathBuf {
-        let data = self.cluster.data(node);
-        if self.is_on_hosts() { data.join(PART) } else { data }
+        self.cluster.data(node).join(if self.is_on_hosts() { PART } else { "main" })
     }
 
     pub(super) fn snapshot(&self, node: u64) -> PathBuf {

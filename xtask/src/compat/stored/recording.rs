@@ -36,11 +36,11 @@ pub(super) enum Ending {
     Upgraded,
 }
 
-/// Three hosts with several parts.
+/// Three hosts with several parts. With a name that begins with `main`, the first part was their
+/// `main_part`.
 struct Hosts {
     name: &'static str,
     parts: &'static [&'static str],
-    has_main_part: bool,
     endings: &'static [Ending],
 }
 
@@ -114,8 +114,8 @@ impl Recording {
 
     pub(super) fn program<'a>(&self, build: &'a Build) -> Program<'a> {
         let alone = Program::new(self.first_part(), build);
-        let Some(&Hosts { parts, has_main_part, .. }) = self.hosts else { return alone };
-        Program { hosting: Hosting::Hosted, parts, has_main_part, ..alone }
+        let Some(&Hosts { parts, .. }) = self.hosts else { return alone };
+        Program { hosting: Hosting::Hosted, parts, ..alone }
     }
 }
 
@@ -144,33 +144,20 @@ const HOSTS: [Hosts; 5] = [
     Hosts {
         name: "hosts",
         parts: ALL_PARTS,
-        has_main_part: false,
         endings: &[Ending::Killed, Ending::Stopped, Ending::Backup, Ending::Restored],
     },
     Hosts {
         name: "main-node",
         parts: ALL_PARTS,
-        has_main_part: true,
         endings: &[Ending::Killed, Ending::Stopped, Ending::Backup],
     },
     Hosts {
         name: "main-shards",
         parts: &["shards", "node", "workflows"],
-        has_main_part: true,
         endings: &[Ending::Killed, Ending::Stopped],
     },
-    Hosts {
-        name: "hosts",
-        parts: GROWING_PARTS,
-        has_main_part: false,
-        endings: &[Ending::HalfAdded],
-    },
-    Hosts {
-        name: "main-node",
-        parts: GROWING_PARTS,
-        has_main_part: true,
-        endings: &[Ending::HalfAdded],
-    },
+    Hosts { name: "hosts", parts: GROWING_PARTS, endings: &[Ending::HalfAdded] },
+    Hosts { name: "main-node", parts: GROWING_PARTS, endings: &[Ending::HalfAdded] },
 ];
 
 const ALL_PARTS: &[&str] = &[

@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{LOST_QUORUM, Register, Waiting};
-use crate::running::{Config, Family};
+use crate::running::{CoreConfig, Family};
 use crate::server::{Host, Kind, Members, PartStatus, Value, gauge};
 
 impl<T: Serialize + DeserializeOwned + Send> Register<T> {
@@ -32,10 +32,9 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         name: &str,
         tune: impl FnOnce(&mut paxos::Config),
     ) -> Result<Self, StartError> {
-        let opening =
-            host.open_part(name, Kind { name: "register", members: Members::Fixed }).await?;
+        let opening = host.open_part(name, Kind::new("register", Members::Fixed)).await?;
         let mut table = opening.part().settings();
-        let config = Config::of_part(opening.part(), &mut table)?;
+        let config = CoreConfig::of_part(opening.part(), &mut table)?;
 
         let mut settings = Self::settings(&config, tune);
         table.set("timeout", &mut settings.timeout, Value::duration)?;

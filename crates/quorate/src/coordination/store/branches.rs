@@ -32,6 +32,10 @@ impl Store {
 
     pub(super) fn apply_txn(&mut self, txn: Txn) -> Result<Applied, Refused> {
         txn.check()?;
+        // A ticket that has been first in its queue stays first for as long as it is there.
+        if let Some(lost) = txn.locks.iter().find(|ticket| !self.is_queued(ticket)) {
+            return Err(Refused::LockLost(lost.name.clone()));
+        }
         let Choice { succeeded, operations } = self.choose(txn);
 
         // Most transactions are flat already, and need not allocate further lists.

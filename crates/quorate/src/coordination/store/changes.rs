@@ -54,6 +54,7 @@ impl Store {
         budget_bytes: &mut usize,
     ) -> Result<Changes, Refused> {
         keys.check()?;
+        let first = self.past_first_jump(first);
         let mut changes = Vec::new();
         let mut last = first;
         for (revision, key) in self.changed_keys(first)? {
@@ -88,7 +89,7 @@ impl Store {
         first: Revision,
     ) -> Result<impl Iterator<Item = (Revision, &[u8])>, Refused> {
         // No change has the revision 0, so a request from 0 is complete from 1 on.
-        let first = first.max(Revision(1));
+        let first = self.past_first_jump(first).max(Revision(1));
         self.check_kept(first)?;
         if first.0 - 1 > self.revision().0 {
             return Err(self.future_revision_error());

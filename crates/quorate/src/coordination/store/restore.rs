@@ -1,4 +1,4 @@
-//! Continues after a restore or a recovery, which may have lost the newest revisions.
+//! Skips revisions that a restore or a recovery has lost, or that an earlier cluster has used.
 //!
 //! The documentation of `Store::after_restore` explains the new revision.
 
@@ -10,7 +10,8 @@ use quorate_clocks::Revision;
 use super::Store;
 use super::deque::Deque;
 use crate::coordination::{Command, LeaseId};
-use crate::{BackupError, BackupInfo, Config};
+use crate::engine::config::NodeConfig;
+use crate::{BackupError, BackupInfo};
 
 /// Like [`crate::restore`], but keeps the leases with their keys, as etcd does. Take it if leases
 /// give keys a long lifetime, such as that of a login.
@@ -25,7 +26,19 @@ use crate::{BackupError, BackupInfo, Config};
 /// # Errors
 ///
 /// As for `restore`.
-pub fn restore_with_leases(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
+pub fn restore_with_leases(
+    config: &crate::Config,
+    source: impl Read,
+) -> Result<BackupInfo, BackupError> {
+    crate::engine::admin::backup::restore_main(config, |node| {
+        restore_node_with_leases(node, source)
+    })
+}
+
+pub(crate) fn restore_node_with_leases(
+    config: &NodeConfig,
+    source: impl Read,
+) -> Result<BackupInfo, BackupError> {
     crate::engine::admin::backup::restore_after::<Store>(config, source, &Command::KeepLeases)
 }
 
@@ -45,7 +58,27 @@ impl Store {
         // The lease ids of older releases derive from this number, and must not repeat either.
         self.leases.last_number = self.leases.last_number.max(micros);
         // At least one revision is skipped, so that even an up-to-date watch ends as compacted.
-        let first = Revision(micros.max(self.revision().0 + 2));
+        self.jump_to(Revision(micros.max(self.revision().0 + 2)));
+    }
+
+    /// Continues above the revisions of all earlier clusters, unless a key was written already.
+    pub(super) fn skip_earlier_clusters(&mut self, time: SystemTime) {
+        if self.revision() == Revision(1) {
+            self.jump_to(Revision(micros_of(time).max(2)));
+            self.began_at = Some(self.revision());
+        }
+    }
+
+    /// Returns where the changes from `first` on begin. A watch of the empty store has missed
+    /// nothing by the jump of a new cluster, unlike one that has seen an earlier cluster.
+    pub(crate) fn past_first_jump(&self, first: Revision) -> Revision {
+        match self.began_at {
+            Some(began_at) if first <= Revision(2) => began_at,
+            _ => first,
+        }
+    }
+
+    fn jump_to(&mut self, first: Revision) {
         self.keys.current = first;
         self.keys.compact(Revision(first.0 - 1));
         self.costs = Deque::default();

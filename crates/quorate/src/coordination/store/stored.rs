@@ -32,6 +32,8 @@ pub(super) struct Stored {
     trimmed: Option<Revision>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     keeps_leases: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    began_at: Option<Revision>,
 }
 
 impl From<Store> for Stored {
@@ -48,6 +50,7 @@ impl From<Store> for Stored {
             notes: store.notes,
             trimmed: store.trimmed,
             keeps_leases: store.keeps_leases,
+            began_at: store.began_at,
         }
     }
 }
@@ -69,6 +72,7 @@ impl From<Stored> for Store {
             notes: stored.notes,
             trimmed: stored.trimmed,
             keeps_leases: stored.keeps_leases,
+            began_at: stored.began_at,
         }
     }
 }

@@ -1,13 +1,10 @@
 //! How a process reaches the queues: by its own node, or by calls to the members.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::channel::oneshot;
-use futures::future::{BoxFuture, FutureExt as _, join, pending, poll_fn, select};
-use parking_lot::Mutex;
+use futures::future::{BoxFuture, FutureExt as _, join, pending};
 use quorate_core::Timer;
 
 use super::gauges::publish_gauges;
@@ -24,51 +21,8 @@ pub(super) struct Link {
 }
 
 pub(super) enum Route {
-    Member(Member),
+    Member(Node<QueueStore>),
     Remote(Client<QueueStore>),
-}
-
-/// The node of this process.
-pub(super) struct Member {
-    node: Node<QueueStore>,
-    /// `None` on a host, where the task outlives the handles.
-    _task: Option<OwnedTask>,
-}
-
-/// Ends the task of a member when it is dropped.
-struct OwnedTask {
-    /// Holds a clone of the node. The last handle drops it at once, and not when the task is polled
-    /// next, so that a following start can wait for the directory.
-    ticks: Arc<Mutex<BoxFuture<'static, ()>>>,
-    /// Wakes the task when it is dropped.
-    _alive: oneshot::Sender<Infallible>,
-}
-
-impl Member {
-    /// Returns the member and its task.
-    pub(super) fn new(
-        node: Node<QueueStore>,
-        timer: Arc<impl Timer + 'static>,
-    ) -> (Self, BoxFuture<'static, ()>) {
-        let ticks = Arc::new(Mutex::new(keep_up(node.clone(), timer).boxed()));
-        let polled = Arc::clone(&ticks);
-        let (alive, dropped) = oneshot::channel();
-        let task = select(dropped, poll_fn(move |cx| polled.lock().poll_unpin(cx))).map(drop);
-        let owned = OwnedTask { ticks, _alive: alive };
-        (Self { _task: Some(owned), ..Self::without_task(node) }, task.boxed())
-    }
-
-    pub(super) const fn without_task(node: Node<QueueStore>) -> Self {
-        Self { node, _task: None }
-    }
-}
-
-impl Drop for OwnedTask {
-    fn drop(&mut self) {
-        // A waker may run any code, so drop the future after the lock is released.
-        let ticks = std::mem::replace(&mut *self.ticks.lock(), pending().boxed());
-        drop(ticks);
-    }
 }
 
 impl Link {
@@ -89,7 +43,7 @@ impl Link {
 
     pub(super) const fn node(&self) -> Option<&Node<QueueStore>> {
         match &self.route {
-            Route::Member(Member { node, .. }) => Some(node),
+            Route::Member(node) => Some(node),
             Route::Remote(_) => None,
         }
     }
@@ -100,7 +54,7 @@ impl Link {
 
     pub(super) async fn write(&self, command: QueueCommand) -> Result<QueueAnswer, QueueError> {
         match &self.route {
-            Route::Member(member) => member.node.write(command).await?,
+            Route::Member(node) => node.write(command).await?,
             Route::Remote(client) => client.write(command).await?,
         }
     }
@@ -122,7 +76,7 @@ impl Link {
         query: Q,
     ) -> Result<Q::Answer, QueueError> {
         match &self.route {
-            Route::Member(Member { node, .. }) => Ok(node.read(|store| query.run(store)).await?),
+            Route::Member(node) => Ok(node.read(|store| query.run(store)).await?),
             Route::Remote(client) => Ok(client.read(query).await?),
         }
     }
@@ -132,7 +86,7 @@ impl Link {
         query: Q,
     ) -> Result<Q::Answer, QueueError> {
         match &self.route {
-            Route::Member(Member { node, .. }) => {
+            Route::Member(node) => {
                 let mut waiting = Some(query);
                 let run_if_ready = move |store: &QueueStore| {
                     waiting.take_if(|query| query.is_ready(store)).map(|query| query.run(store))

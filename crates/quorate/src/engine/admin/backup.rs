@@ -25,9 +25,10 @@ use crate::ClusterId;
 pub(crate) use blocks::Blocks;
 pub use error::BackupError;
 pub(crate) use format::{Content, Pieces};
+pub use restore::restore_node;
+pub use restore::{restore, verify_backup};
 #[cfg(feature = "coordination")]
-pub(crate) use restore::restore_after;
-pub use restore::{force_restore, restore, verify_backup};
+pub(crate) use restore::{restore_after, restore_main};
 pub(crate) use restore::{restored_records, snapshot_records};
 pub use sharded::StagedBackup;
 pub(crate) use sharded::sharded_backup;

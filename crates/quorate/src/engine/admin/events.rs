@@ -12,7 +12,8 @@ use tracing::{Span, debug_span, error, info, info_span, warn};
 use crate::engine::admin::meter::Kind;
 use crate::engine::admin::status::Status;
 use crate::engine::client::ClientError;
-use crate::engine::config::Config;
+use crate::engine::config::HELD;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::StopError;
 use crate::engine::protocol::calls::Operation;
 use crate::engine::protocol::relay::{Event, Relay};
@@ -58,14 +59,15 @@ pub(crate) async fn report_changes(node: &impl Backend) {
     info!(target: TARGET, node = id, last_index, torn_bytes, clients, http, "node started");
 
     let mut known = BTreeSet::new();
-    let mut earlier_peer_problems = BTreeSet::new();
+    let mut earlier_brief_problems = BTreeSet::new();
     loop {
-        // Every start and bootstrap has brief problems with peers, so these must be seen twice.
-        let peer_problems: BTreeSet<String> =
-            status.peer_problems.iter().map(ToString::to_string).collect();
+        // Every first start has brief holds and problems with peers, so these must be seen twice.
         let mut present = own_problems_of(&status);
-        present.extend(peer_problems.intersection(&earlier_peer_problems).cloned());
-        earlier_peer_problems = peer_problems;
+        let mut brief_problems: BTreeSet<String> =
+            present.extract_if(.., |problem| problem.starts_with(HELD)).collect();
+        brief_problems.extend(status.peer_problems.iter().map(ToString::to_string));
+        present.extend(brief_problems.intersection(&earlier_brief_problems).cloned());
+        earlier_brief_problems = brief_problems;
 
         for problem in present.difference(&known) {
             warn!(target: TARGET, node = id, problem, "problem found");
@@ -98,7 +100,7 @@ pub(crate) fn report_sharded_change(node: NodeId, change: &str) {
 }
 
 /// A wrong path looks like a first start, so only the operator can tell them apart.
-pub(crate) fn report_empty_start(config: &Config) {
+pub(crate) fn report_empty_start(config: &NodeConfig) {
     let path = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
     let is_founder = config.founders.contains(&config.node);
     let node = config.node.0;

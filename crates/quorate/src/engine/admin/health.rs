@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Config;
+use crate::engine::config::NodeConfig;
 
 /// The result of [`Node::health`](crate::Node::health).
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -17,13 +17,14 @@ pub struct Health {
     /// one whose log was deleted, or whose directory is an old copy.
     pub is_ready: bool,
     /// Why the node is not ready. A node that is ready has one too if its disk is full, if writes
-    /// are stalled, if its directory is corrupt, or if a peer belongs to another cluster.
+    /// are stalled, if its directory is corrupt, if its state cannot be saved, or if a peer belongs
+    /// to another cluster.
     pub reason: Option<String>,
 }
 
 /// Returns how long the leader may take to confirm the read of a readiness check. The read takes a
 /// few round trips, so the limit follows the election timeout, which is longer for distant nodes.
-pub(crate) fn read_timeout(config: &Config) -> Duration {
+pub(crate) fn read_timeout(config: &NodeConfig) -> Duration {
     (config.election_timeout.start / 2).clamp(READ_MIN, READ_MAX)
 }
 

@@ -5,16 +5,14 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
-use quorate_consensus::raft::{HardState, Raft, Record, RestoreError};
+use quorate_consensus::raft::{HardState, Record, RestoreError};
 use quorate_consensus::{Entry as RaftEntry, Index, LogId, Membership, Payload, Term};
-use quorate_core::{
-    Instant, NodeId, Output, Protocol as _, Storage as _, StorageError, Wire as _, WriteId,
-};
+use quorate_core::{Instant, NodeId, Storage as _, StorageError, Wire as _, WriteId};
 use quorate_raft_store::RaftStore;
 use quorate_wal::{Damage, Directory, OpenError, Recovery, Wal};
 
 use crate::engine::admin::backup::snapshot_records;
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::StartError;
 use crate::engine::node::start::log_config;
 use crate::engine::protocol::entry::{Entry, Member};
@@ -24,55 +22,8 @@ use crate::engine::protocol::relay::restore;
 use crate::engine::protocol::requests::{Group, Key, Request};
 use crate::engine::server::directory::{self, Consent};
 use crate::engine::state::disk::MARKER_TAG;
-
-/// Makes the empty directory of this node a new cluster of one. Then start this node, and
-/// [add](crate::Node::add) the others.
-///
-/// This is the safest way to bootstrap a cluster. Give every node empty
-/// [`founders`](Config::founders), and call this function once, as a command of the operator. No
-/// node then bootstraps a second cluster after it has lost its data. Never call it at each start.
-///
-/// # Errors
-///
-/// [`StartError::NotEmpty`] if the directory has the data of a node. Other variants if the node is
-/// running, or if the directory cannot be written.
-///
-/// # Examples
-///
-/// ```
-/// use quorate::{Config, NodeId, StartError, found_alone};
-///
-/// fn main() -> Result<(), Box<dyn std::error::Error>> {
-///     let directory = tempfile::tempdir()?;
-///     let mut config = Config::new(NodeId(1), directory.path(), [(NodeId(1), "db-1:7100")]);
-///     config.founders.clear();
-///
-///     found_alone(&config)?;
-///     assert!(matches!(found_alone(&config), Err(StartError::NotEmpty { .. })));
-///     Ok(())
-/// }
-/// ```
-#[doc(alias = "bootstrap")]
-pub fn found_alone(config: &Config) -> Result<(), StartError> {
-    directory::check_owner(config)?;
-    let storage = open(config, RaftStore::inline_marked)?;
-    if !restore(config, storage.replay(), 0, Instant::default())?.is_empty() {
-        return Err(StartError::NotEmpty { path: config.data.clone() });
-    }
-    let label = Label::of(Identity::draw(config.runtime().random(), config.cluster));
-    let alone = Membership::of([config.node]);
-    let mut raft =
-        Raft::new(config.raft(), alone, 0, Instant::default()).map_err(RestoreError::from)?;
-    let mut records = vec![label.into_record(config.node)];
-    while let Some(output) = raft.poll_output() {
-        if let Output::Persist { record, .. } = output {
-            records.push(record);
-        }
-    }
-    directory::write_owner(config)?;
-    directory::remove_notes(config)?;
-    append(&storage, records)
-}
+use crate::server::StoppedHost;
+use crate::server::config::MAIN;
 
 /// Makes the data of this node a cluster of one, after more than half of the nodes have lost their
 /// data. Then start this node, and add others with empty directories.
@@ -116,7 +67,20 @@ pub fn found_alone(config: &Config) -> Result<(), StartError> {
 ///     Ok(node)
 /// }
 /// ```
-pub fn recover_alone(config: &Config) -> Result<(), StartError> {
+pub fn recover_alone(config: &crate::Config) -> Result<(), StartError> {
+    let node = NodeConfig::of_stopped_part(config, MAIN)?;
+    if !directory::has_log(&node)? && !directory::has_store(&node)? {
+        return Err(StartError::NoData { path: node.data });
+    }
+
+    let host = StoppedHost::open(config)?;
+    recover_node(&node)?;
+    Ok(host.establish()?)
+}
+
+/// Like `recover_alone`, for any part.
+#[doc(hidden)]
+pub fn recover_node(config: &NodeConfig) -> Result<(), StartError> {
     if directory::is_sharded(config)? {
         return begin_sharded_recovery(config);
     }
@@ -138,7 +102,7 @@ pub fn recover_alone(config: &Config) -> Result<(), StartError> {
 }
 
 /// Leaves a note for the next start, because only the binary of the node can open its store.
-fn begin_sharded_recovery(config: &Config) -> Result<(), StartError> {
+fn begin_sharded_recovery(config: &NodeConfig) -> Result<(), StartError> {
     directory::check_node(config)?;
     if !directory::has_log(config)? {
         return Err(StartError::NoData { path: config.data.clone() });
@@ -150,7 +114,7 @@ fn begin_sharded_recovery(config: &Config) -> Result<(), StartError> {
 
 /// Appends the `records` of a recovery, and voids all that the former cluster knows of this node.
 pub(crate) fn finish_recovery(
-    config: &Config,
+    config: &NodeConfig,
     storage: &RaftStore<Directory>,
     records: Vec<Record>,
 ) -> Result<(), StartError> {
@@ -164,7 +128,7 @@ pub(crate) fn finish_recovery(
     directory::forget_former_cluster(config)
 }
 
-pub(crate) fn open_for_recovery(config: &Config) -> Result<RaftStore<Directory>, StartError> {
+pub(crate) fn open_for_recovery(config: &NodeConfig) -> Result<RaftStore<Directory>, StartError> {
     directory::check_owner(config)?;
     if !directory::has_log(config)? && !directory::has_store(config)? {
         return Err(StartError::NoData { path: config.data.clone() });
@@ -190,7 +154,7 @@ pub(crate) struct StoredState {
 
 /// Returns the records after which this node is alone. The log may be empty if there is a `store`.
 pub(crate) fn recovery_records(
-    config: &Config,
+    config: &NodeConfig,
     storage: &RaftStore<Directory>,
     store: Option<&StoredState>,
 ) -> Result<Vec<Record>, StartError> {
@@ -271,7 +235,13 @@ pub(crate) fn recovery_records(
 ///     Node::start(config).await
 /// }
 /// ```
-pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
+pub fn skip_entry(config: &crate::Config, index: Index) -> Result<(), StartError> {
+    skip_entry_of(&NodeConfig::of_stopped_part(config, MAIN)?, index)
+}
+
+/// Like `skip_entry`, for any part.
+#[doc(hidden)]
+pub fn skip_entry_of(config: &NodeConfig, index: Index) -> Result<(), StartError> {
     directory::check_owner(config)?;
     if !directory::has_log(config)? {
         return Err(StartError::NoData { path: config.data.clone() });
@@ -306,7 +276,7 @@ pub fn skip_entry(config: &Config, index: Index) -> Result<(), StartError> {
 
 /// Returns a record that ends the log at its snapshot, if the entries after that are missing. A
 /// later snapshot has freed them, and was then lost with the end of the log.
-fn cut_after_snapshot(config: &Config, storage: &RaftStore<Directory>) -> Option<Record> {
+fn cut_after_snapshot(config: &NodeConfig, storage: &RaftStore<Directory>) -> Option<Record> {
     let mut snapshot = None;
     let records = storage.replay().inspect(|record| {
         if let Ok(Record::SnapshotChunk { meta, last: true, .. }) = record {
@@ -324,7 +294,7 @@ fn cut_after_snapshot(config: &Config, storage: &RaftStore<Directory>) -> Option
 }
 
 /// Returns whether `damage` is the only one, and no intact record follows it.
-fn is_last_record(config: &Config, damage: Damage) -> bool {
+fn is_last_record(config: &NodeConfig, damage: Damage) -> bool {
     let mut salvaging = log_config(config);
     salvaging.recovery = Recovery::Salvage;
     let Ok(disk) = config.place().open() else { return false };
@@ -339,13 +309,13 @@ fn is_command(entry: &RaftEntry) -> bool {
     let Payload::Data(data) = &entry.payload else { return false };
     matches!(
         Entry::decode(&mut data.clone()),
-        Ok(Entry::Write(..) | Entry::Batch(..) | Entry::Foreign(_))
+        Ok(Entry::Write(..) | Entry::KeyedWrite { .. } | Entry::Batch(..) | Entry::Foreign(_))
     )
 }
 
 /// Returns the entries after which only this node remains of the `members`, with a new `identity`.
 fn recovery_entries(
-    config: &Config,
+    config: &NodeConfig,
     members: BTreeSet<NodeId>,
     identity: Identity,
     term: Term,
@@ -378,7 +348,7 @@ fn recovery_entries(
 type Opened = Result<(RaftStore<Directory>, quorate_wal::Recovered), OpenError>;
 
 pub(crate) fn open(
-    config: &Config,
+    config: &NodeConfig,
     open_store: impl FnOnce(Directory, quorate_wal::Config) -> Opened,
 ) -> Result<RaftStore<Directory>, StartError> {
     directory::check_writable(config)?;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_transport::any_runtime::{AnyRuntime, ambient_runtime};
-use quorate_transport::tcp::AddressError;
 
 use crate::ConfigError;
+use crate::server::config::MAIN;
 use crate::server::{check_address, client_runtime};
 
 /// The configuration of a [`Client`](crate::Client). Make it with [`ClientConfig::new`], and change
@@ -13,12 +13,11 @@ use crate::server::{check_address, client_runtime};
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct ClientConfig {
-    /// The [`client_address`](crate::Config::client_address) of some or all nodes, as this process
-    /// reaches them. The client dials no other address. Writes are fastest if the leader is among
-    /// them.
+    /// The addresses of some or all hosts, as this process reaches them: those for peers, or else
+    /// their [`client_address`](crate::Config::client_address). The client dials no other address.
+    /// Writes are fastest if the leader is among them.
     pub addresses: Vec<String>,
-    /// The name of the part, if the nodes run on [hosts](crate::Host). `addresses` are then those
-    /// of the hosts. Default: none.
+    /// The name of the part. Default: none, which means `main`, the part that `start` opens.
     pub part: Option<String>,
     /// How long a request is tried. One attempt gets a quarter of it at first, so that a node that
     /// hangs leaves time for the others. Default: 10 s.
@@ -28,11 +27,13 @@ pub struct ClientConfig {
     pub max_writes: usize,
     /// The [identity](crate::Status::identity) of the cluster. The client then uses no node of
     /// another one, such as a node that was bootstrapped again by mistake. A restore changes the
-    /// identity. Default: none, so the first cluster that answers counts.
+    /// identity. Default: none, so all addresses that answer must belong to one cluster.
     pub identity: Option<crate::ClusterId>,
     /// The certificates for mutual TLS. Default: none.
     #[cfg(feature = "tls")]
     pub tls: Option<crate::TlsConfig>,
+    /// False only in tests, for a server that is no host.
+    pub(crate) calls_hosts: bool,
 }
 
 impl ClientConfig {
@@ -44,6 +45,7 @@ impl ClientConfig {
             max_writes: 4096,
             identity: None,
             part: None,
+            calls_hosts: true,
             #[cfg(feature = "tls")]
             tls: None,
         }
@@ -55,24 +57,21 @@ impl ClientConfig {
             return Err(ConfigError::Invalid { key: "addresses", reason });
         }
         for address in &self.addresses {
-            if self.part.is_some() {
-                let wrong = |reason| format!("the address of a host is wrong: {reason}");
-                check_address(address).map_err(|reason| ConfigError::Invalid {
-                    key: "addresses",
-                    reason: wrong(reason),
-                })?;
-            } else if let Err(error) = AddressError::check(address) {
-                let reason = format!("`{}` is wrong: {}", error.address(), error.reason());
-                return Err(ConfigError::Invalid { key: "addresses", reason });
-            }
+            let wrong = |reason| format!("the address of a host is wrong: {reason}");
+            check_address(address).map_err(|reason| ConfigError::Invalid {
+                key: "addresses",
+                reason: wrong(reason),
+            })?;
         }
         self.dialer().map(drop)
     }
 
     /// Returns the runtime whose connections reach the nodes.
     pub(super) fn dialer(&self) -> Result<AnyRuntime, ConfigError> {
-        let Some(part) = &self.part else { return Ok(ambient_runtime().clone()) };
-        client_runtime(ambient_runtime(), part)
+        if !self.calls_hosts {
+            return Ok(ambient_runtime().clone());
+        }
+        client_runtime(ambient_runtime(), self.part.as_deref().unwrap_or(MAIN))
             .map_err(|reason| ConfigError::Invalid { key: "part", reason: reason.to_owned() })
     }
 }

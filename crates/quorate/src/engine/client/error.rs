@@ -43,12 +43,11 @@ pub enum ClientError {
     TooLarge {
         /// Its encoded size.
         bytes: usize,
-        /// The limit. A client itself refuses a request above 4 MiB, so the
-        /// [limit of the nodes](crate::Config::max_command_bytes) may be lower still.
+        /// The limit. For a command, it is [that of a node](crate::Config::max_command_bytes).
         max: usize,
     },
-    /// The command or the query does not round-trip. Nothing was sent.
-    #[error("the request does not round-trip through serde: {reason}")]
+    /// The command or the query does not round-trip, or is nested too deeply. Nothing was sent.
+    #[error("the request cannot be encoded: {reason}")]
     Unreadable {
         /// The field that is the cause.
         reason: String,
@@ -89,7 +88,7 @@ pub enum ClientError {
     },
     /// The nodes belong to another cluster than those that this client first saw: the cluster was
     /// restored or recovered, or an address is wrong. Acknowledged writes may be gone. Make a new
-    /// client to accept this.
+    /// client to accept this. It is also the error of a client whose addresses span two clusters.
     #[error(
         "the client knows the cluster {expected}, but the node belongs to {found}: correct \
          the addresses or, after a restore, restart the client"
@@ -180,7 +179,9 @@ impl From<WriteError> for ClientError {
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::TooLarge { bytes, max } => Self::TooLarge { bytes, max },
-            WriteError::Full { .. } | WriteError::Stopped => Self::Full,
+            WriteError::Full { .. } | WriteError::TooManyKeys { .. } | WriteError::Stopped => {
+                Self::Full
+            }
             WriteError::NoLeader => Self::NoLeader,
             WriteError::DiskFull => Self::DiskFull,
             WriteError::NotUpgraded { node, reason } => Self::NotUpgraded { node, reason },
@@ -188,6 +189,8 @@ impl From<WriteError> for ClientError {
             WriteError::Members(ChangeError::Unknown(node)) => Self::NoMember { node },
             WriteError::Unknown => Self::Unknown,
             WriteError::Unreadable
+            | WriteError::TooDeep { .. }
+            | WriteError::Mismatch
             | WriteError::Members(_)
             | WriteError::Address { .. }
             | WriteError::NotTransferred { .. } => Self::Refused { reason: error.to_string() },

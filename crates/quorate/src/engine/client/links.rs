@@ -1,11 +1,12 @@
 //! The connections of a client, and its attempts at one node after the other.
 
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures::future::join_all;
 use quorate_core::{Instant, Runtime as _, Timer as _, Wire as _};
 use quorate_transport::TraceContext;
 use quorate_transport::any_runtime::{AnyRuntime, ambient_runtime};
@@ -27,6 +28,8 @@ pub(super) struct Links {
     pub(super) timeout: Duration,
     /// The configured identity, that of the first cluster that has answered, or 0.
     cluster: AtomicU64,
+    /// Whether the addresses are known not to span two clusters, or the configuration names one.
+    is_surveyed: AtomicBool,
     targets: Mutex<Targets>,
     security: Security,
 }
@@ -87,6 +90,7 @@ impl Links {
             links: config.addresses.iter().map(link).collect(),
             timeout: config.timeout.min(TIMEOUT_MAX),
             cluster: AtomicU64::new(config.identity.map_or(0, |identity| identity.0)),
+            is_surveyed: AtomicBool::new(config.identity.is_some() || config.addresses.len() == 1),
             targets: Mutex::new(Targets::new(config.addresses.len(), dialer.random())),
             security,
         }
@@ -189,6 +193,27 @@ impl Links {
         result
     }
 
+    /// Asks all addresses for their cluster, unless they have agreed. Fails if they name two.
+    pub(super) async fn survey(&self) -> Result<(), ClientError> {
+        if self.is_surveyed() {
+            return Ok(());
+        }
+
+        let limits = Limits::of_ping(self.first_limit().min(SURVEY_WITHIN));
+        let ask = |target| self.call(target, Operation::Ping, limits.clone());
+        let replies = join_all((0..self.links.len()).map(ask)).await;
+        // A refusal names its cluster too. An empty node names 0.
+        for reply in replies.into_iter().flatten().filter(|reply| reply.cluster != 0) {
+            self.check_cluster(reply.cluster)?;
+        }
+        self.is_surveyed.store(self.cluster.load(Ordering::Relaxed) != 0, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub(super) fn is_surveyed(&self) -> bool {
+        self.is_surveyed.load(Ordering::Relaxed)
+    }
+
     /// Waits before the next attempt, if all nodes have failed.
     pub(super) async fn pause(&self) {
         let pause = self.targets().pause();
@@ -273,21 +298,22 @@ impl Links {
         Reply::decode(&mut response.body).map_err(|_| ClientError::Unknown)
     }
 
+    /// Learns the cluster that a reply names, unless this client knows another one.
+    fn check_cluster(&self, found: u64) -> Result<(), ClientError> {
+        // Two first calls may reach two clusters. Neither is a write, which needs a stamp.
+        match self.cluster.compare_exchange(0, found, Ordering::Relaxed, Ordering::Relaxed) {
+            Err(expected) if found != expected && found != 0 => Err(ClientError::OtherCluster {
+                expected: ClusterId(expected),
+                found: ClusterId(found),
+            }),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
     /// Learns the cluster and its leader from a reply.
     fn accept(self: &Arc<Self>, target: usize, reply: Reply) -> Result<Answer, ClientError> {
         let answer = reply.result?;
-        let found = reply.cluster;
-        // Two first calls may reach two clusters. Neither is a write, which needs a stamp.
-        if let Err(expected) =
-            self.cluster.compare_exchange(0, found, Ordering::Relaxed, Ordering::Relaxed)
-            && found != expected
-            && found != 0
-        {
-            return Err(ClientError::OtherCluster {
-                expected: ClusterId(expected),
-                found: ClusterId(found),
-            });
-        }
+        self.check_cluster(reply.cluster)?;
         let mut targets = self.targets();
         targets.note_node(target, reply.node);
         targets.note_success(reply.leader);
@@ -306,12 +332,17 @@ impl Links {
 
     /// Learns which node has the address `target`.
     async fn ping(&self, target: usize, within: Duration) -> Result<(), ClientError> {
-        let within = Some(within);
-        let limits = Limits { patience: Duration::ZERO, within, extended_until: None, trace: None };
+        let limits = Limits::of_ping(within);
         let Reply { node, result, .. } = self.call(target, Operation::Ping, limits).await?;
         result?;
         self.targets().note_node(target, node);
         Ok(())
+    }
+}
+
+impl Limits {
+    const fn of_ping(within: Duration) -> Self {
+        Self { patience: Duration::ZERO, within: Some(within), extended_until: None, trace: None }
     }
 }
 
@@ -351,6 +382,10 @@ pub(super) fn now() -> Instant {
 }
 
 const TOO_SLOW: &str = "it has not answered in time; if the request is slow, raise `timeout`";
+
+/// The time for which an address that hangs delays the first write. It covers a TLS handshake with
+/// another continent.
+const SURVEY_WITHIN: Duration = Duration::from_secs(1);
 
 /// A longer timeout stands for none, and would overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);

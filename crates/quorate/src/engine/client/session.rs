@@ -148,8 +148,14 @@ impl<C> Session<C> {
         ended: &mut Vec<Ended<C>>,
     ) {
         match result {
-            Ok(Answer::Written { index, outcomes }) if outcomes.len() == numbers.len() => {
+            Ok(Answer::Written { index, outcomes })
+                if (1..=numbers.len()).contains(&outcomes.len()) =>
+            {
                 self.note_stamp(now, index);
+                // A busy node takes only the first writes. The others are in no log.
+                for &number in &numbers[outcomes.len()..] {
+                    self.enqueue(number);
+                }
                 for (&number, outcome) in numbers.iter().zip(outcomes) {
                     match outcome {
                         WriteOutcome::Answer(answer) => ended.extend(self.end(number, Ok(answer))),
@@ -192,8 +198,13 @@ impl<C> Session<C> {
     pub(crate) fn note_error(&mut self, error: ClientError, ended: &mut Vec<Ended<C>>) {
         if is_worth_a_repeat(&error) {
             self.remember(error);
-            return;
+        } else {
+            self.refuse_queued(&error, ended);
         }
+    }
+
+    /// Ends all queued writes with `error`.
+    pub(crate) fn refuse_queued(&mut self, error: &ClientError, ended: &mut Vec<Ended<C>>) {
         for number in self.queued.clone() {
             ended.extend(self.refuse(number, error.clone()));
         }

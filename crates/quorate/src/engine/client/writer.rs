@@ -14,8 +14,9 @@ use quorate_transport::TraceContext;
 use quorate_transport::any_runtime::ambient_runtime;
 
 use super::ClientError;
-use super::links::{Links, now};
+use super::links::{Kind, Links, now};
 use super::session::{Attempt, Ended, Session, Step};
+use crate::engine::config::COMMAND_BYTES_MAX;
 use crate::engine::protocol::calls::{Answer, Operation};
 
 /// The writes of a client and its clones.
@@ -76,6 +77,11 @@ impl Writer {
         command: Bytes,
         trace: Option<&TraceContext>,
     ) -> Result<Bytes, ClientError> {
+        if command.len() > SENT_BYTES_MAX {
+            let max = self.max_command_bytes().await;
+            return Err(ClientError::TooLarge { bytes: command.len(), max });
+        }
+
         let (caller, mut outcome) = oneshot::channel();
         let mut waiting = {
             let mut state = self.state();
@@ -102,7 +108,21 @@ impl Writer {
 
     /// Notes the index of a linearizable read.
     pub(super) fn note_read(&self, index: Index) {
-        self.state().session.note_stamp(now(), index);
+        // The survey is part of the first renewal of the stamp.
+        if self.links.is_surveyed() {
+            self.state().session.note_stamp(now(), index);
+        }
+    }
+
+    /// Asks a node for its limit. Returns the greatest possible one if no node answers.
+    async fn max_command_bytes(&self) -> usize {
+        let asked = self.links.request(&Operation::Stamp, Kind::Probe, None).await;
+        match asked.map(|answered| answered.answer) {
+            Ok(Answer::Stamp { max_command_bytes, .. }) => {
+                usize::try_from(max_command_bytes).unwrap_or(usize::MAX)
+            }
+            Ok(_) | Err(_) => COMMAND_BYTES_MAX,
+        }
     }
 
     fn spawn_if_needed(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
@@ -180,6 +200,14 @@ impl Task {
         let target = links.targets().leader_or_current();
         let limits = links.limits(self.within, links.last_chance(now()), None);
         let result = links.attempt(target, Operation::Stamp, limits).await;
+        // No write leaves without a stamp, so none precedes the survey.
+        if result.is_ok()
+            && let Err(error) = links.survey().await
+        {
+            self.writer.state().session.refuse_queued(&error, ended);
+            return;
+        }
+
         let session = &mut self.writer.state().session;
         match result {
             Ok(Answer::Stamp { index, max_command_bytes }) => {
@@ -245,6 +273,10 @@ fn answer(ended: &mut Vec<Ended<Caller>>) {
         _ = caller.send(result);
     }
 }
+
+/// No node takes a longer command, and a call may not even carry it. The margin is for the key that
+/// a client of `quorate-shards` adds.
+const SENT_BYTES_MAX: usize = COMMAND_BYTES_MAX + (64 << 10);
 
 /// With two calls, the nodes work on one batch while the other one is synced.
 const PARTIAL_CALLS_MAX: usize = 2;

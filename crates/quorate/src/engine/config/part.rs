@@ -4,36 +4,68 @@ use quorate_transport::any_runtime::{AnyRuntime, ambient_runtime};
 use quorate_transport::tcp::AddressError;
 use quorate_wal::data_dir::Place;
 
-use super::{Config, ConfigError};
-use crate::server::Part;
+use super::{HELD, NodeConfig};
+use crate::server::{self, Part, PartConfig, StoppedHost, Tuning};
+use crate::{ConfigError, StartError};
 
-impl Config {
-    /// Returns the settings of `part`. Its table overrides `tune`, which overrides the defaults.
-    pub(crate) fn of_part(part: &Part, tune: impl FnOnce(&mut Self)) -> Result<Self, ConfigError> {
-        if part.config().accept_lost_records {
-            let reason = "a part with Raft would forget its votes: empty its directory if the \
-                          other members have the data, or recover it";
-            return Err(ConfigError::Invalid { key: "accept_lost_records", reason: reason.into() });
+impl NodeConfig {
+    /// Returns the settings of `part`. Its table overrides `tune`, which overrides those of the
+    /// host.
+    pub(crate) fn of_part(
+        part: &Part,
+        tune: impl FnOnce(&mut Tuning),
+    ) -> Result<Self, ConfigError> {
+        let mut config = Self::new(part.node(), part.place().path(), part.peers().clone());
+        config.founders = part.members().clone();
+        if !config.founders.contains(&config.node) {
+            config.founders.clear();
         }
 
-        let mut given = Self::new(part.node(), part.place().path(), part.peers().clone());
-        given.trusts_network = part.trusts_network();
-        given.founders = part.members().clone();
-        if !part.may_bootstrap() || !given.founders.contains(&given.node) {
-            given.founders.clear();
-        }
-
-        let mut config = given.clone();
-        tune(&mut config);
-        config.check_unchanged(&given)?;
-
-        let mut table = part.settings();
-        config.read_tuning(&mut table)?;
-        table.check_rest()?;
-
-        // Set last, so that `tune` cannot keep a copy that starts a second node as this part.
+        config.tuning = part.host_config().tuning.clone();
+        tune(&mut config.tuning);
+        config.read_table(part.host_config(), part.name())?;
         config.part = Some(part.clone());
         Ok(config)
+    }
+
+    /// Returns the settings of the part `name` of a host that does not run. Blocks on disk I/O.
+    #[doc(hidden)]
+    pub fn of_stopped_part(host: &server::Config, name: &str) -> Result<Self, StartError> {
+        let mut config = Self::new(host.node, StoppedHost::locate(host, name)?, host.peers.clone());
+        if let Some(members) = host.parts.get(name).and_then(|part| part.members.clone()) {
+            config.founders = members;
+        }
+
+        config.tuning = host.tuning.clone();
+        config.read_table(host, name)?;
+        Ok(config)
+    }
+
+    fn read_table(&mut self, host: &server::Config, name: &str) -> Result<(), ConfigError> {
+        let PartConfig { cluster, rest: mut table, .. } =
+            host.parts.get(name).cloned().unwrap_or_default();
+
+        // Only a standalone node has the directory of its host, and its cluster name was a number.
+        if self.data == host.data {
+            self.cluster = host.cluster.parse().ok();
+        }
+        self.cluster = cluster.or(self.cluster);
+        table.set("cluster", &mut self.cluster, |it| it.number().map(Some))?;
+
+        self.tuning.read(&mut table)?;
+        table.check_rest()
+    }
+
+    /// Returns the part of a node that runs on a host.
+    pub(crate) fn part(&self) -> &Part {
+        self.part.as_ref().expect("only a part has a server")
+    }
+
+    /// Returns whether the host keeps the node from its peers. It must found no cluster meanwhile.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.hold_reason().is_some()
     }
 
     /// Returns the source of all tasks, timers, wall times and random numbers of the node.
@@ -76,27 +108,13 @@ impl Config {
         self.part.as_ref().is_some_and(Part::is_restore_unconfirmed)
     }
 
-    /// Returns why the host keeps the node from its peers.
-    pub(crate) fn hold_reason(&self) -> Option<String> {
-        Some(format!("the part is held: {}", self.part.as_ref()?.hold_reason()?))
+    /// Returns whether most hosts belong to another cluster, so that the node must serve nothing.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.part.as_ref().is_some_and(|part| part.refusal().is_some())
     }
 
-    fn check_unchanged(&self, given: &Self) -> Result<(), ConfigError> {
-        let fields = [
-            ("node", self.node != given.node),
-            ("data", self.data != given.data),
-            ("creates_directory", self.creates_directory != given.creates_directory),
-            ("peers", self.peers != given.peers),
-            ("founders", self.founders != given.founders),
-            ("listen", self.listen != given.listen),
-            ("trusts_network", self.trusts_network != given.trusts_network),
-            #[cfg(feature = "tls")]
-            ("tls", self.tls != given.tls),
-        ];
-        let Some((key, _)) = fields.into_iter().find(|(_, is_changed)| *is_changed) else {
-            return Ok(());
-        };
-        let reason = "a part gets it from its host: change the `HostConfig` instead".to_owned();
-        Err(ConfigError::Invalid { key, reason })
+    /// Returns why the host keeps the node from its peers.
+    pub(crate) fn hold_reason(&self) -> Option<String> {
+        Some(format!("{HELD}: {}", self.part.as_ref()?.hold_reason()?))
     }
 }

@@ -12,13 +12,12 @@ use quorate_transport::{Driver, Handle};
 use super::remote::Remote;
 use crate::engine::admin::meter::{Kind, Outcome, Stopwatch, Timed};
 use crate::engine::admin::status::Status;
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::{ReadError, StartError, StopError, WriteError};
 use crate::engine::gauge::Gauge;
 use crate::engine::node::dispatcher::{Dispatcher, Environment, Progress};
 use crate::engine::protocol::relay::{Content, Relay};
 use crate::engine::protocol::requests::Request;
-use crate::engine::server::closing::Presence;
 use crate::engine::server::running::Runner;
 use crate::engine::state::keeper::InitialState;
 use crate::engine::state::machine::erased::AnyMachine;
@@ -28,7 +27,7 @@ use crate::engine::state::{Caller, Task};
 
 /// Does the work of a [`Node`](super::Node), whose methods only convert the user's values.
 pub(crate) struct AnyNode {
-    pub(super) config: Config,
+    pub(super) config: NodeConfig,
     machine: &'static dyn AnyMachine,
     handle: Handle<Relay, Dispatcher>,
     ending: Ending,
@@ -37,8 +36,6 @@ pub(crate) struct AnyNode {
     pub(super) open: Arc<AtomicUsize>,
     pub(super) max_requests: usize,
     max_command_bytes: usize,
-    /// Whether addresses are those of TCP. Other transports have their own.
-    pub(super) uses_tcp: bool,
     command_error: Mutex<Option<String>>,
     random: Mutex<SplitMix64>,
     gauges: Mutex<Vec<Gauge>>,
@@ -52,7 +49,7 @@ pub(crate) struct Owner {
     /// Dropped with the last owner, which stops the driver.
     pub(super) alive: Arc<oneshot::Sender<()>>,
     /// The handle of a part keeps its host running.
-    pub(super) _host: Option<crate::Host>,
+    pub(super) host: Option<crate::Host>,
 }
 
 /// Ready once the node has ended.
@@ -69,8 +66,8 @@ pub(crate) struct Parts {
 impl AnyNode {
     /// Makes a node around `relay`. With an `environment` in real time, its state has threads.
     pub(crate) fn assemble(
-        config: &Config,
-        relay: Relay,
+        config: &NodeConfig,
+        mut relay: Relay,
         state: InitialState,
         environment: Option<Box<dyn Environment>>,
     ) -> Result<Parts, StartError> {
@@ -80,35 +77,36 @@ impl AnyNode {
         let (ended, result) = oneshot::channel();
         let progress = Arc::new(Progress::default());
         let random = Mutex::new(SplitMix64::new(relay.seed()));
-        let uses_tcp = environment.is_some();
+        // A node with the timer of its caller has no wall clock.
+        if machine.needs_start_time() && !config.revisions_from_one && environment.is_some() {
+            relay.stamp_before_first_request();
+        }
+
         // The number of commands is limited by that of open requests.
         let (mut driver, handle) = match environment {
-            None => Driver::new(
-                relay,
-                Dispatcher::new(make(), end_sender, Arc::clone(&progress)),
-                usize::MAX,
-            ),
-            Some(environment) if !config.has_threads() => {
-                let dispatcher = Dispatcher::new(make(), end_sender, Arc::clone(&progress));
-                Driver::new(relay, dispatcher.with_environment(environment), usize::MAX)
-            }
-            Some(environment) => {
+            Some(environment) if config.has_threads() => {
                 if let Some(path) = config.place().system_path() {
                     progress.directory.get_or_init(|| path.to_owned());
                 }
                 let (queues, threads) = Queues::new();
-                let dispatcher = Dispatcher::with_threads(
-                    end_sender,
-                    Arc::clone(&progress),
-                    queues,
-                    environment,
-                );
+                let dispatcher =
+                    Dispatcher::with_threads(end_sender, Arc::clone(&progress), queues)
+                        .within(environment, config.runtime());
                 let (driver, handle) = Driver::new(relay, dispatcher, usize::MAX);
                 threads
                     .start(&handle, machine, make, Arc::clone(&progress))
                     .map_err(StartError::Thread)?;
                 (driver, handle)
             }
+            Some(environment) => {
+                let dispatcher = Dispatcher::new(make(), end_sender, Arc::clone(&progress));
+                Driver::new(relay, dispatcher.within(environment, config.runtime()), usize::MAX)
+            }
+            None => Driver::new(
+                relay,
+                Dispatcher::new(make(), end_sender, Arc::clone(&progress)),
+                usize::MAX,
+            ),
         };
 
         // Each snapshot frees much of the log, and a small disk needs that room.
@@ -124,13 +122,12 @@ impl AnyNode {
             open: Arc::default(),
             max_requests: config.max_requests,
             max_command_bytes: config.allowed_command_bytes(),
-            uses_tcp,
             command_error: Mutex::default(),
             random,
             gauges: Mutex::default(),
             remote: Remote::new(config),
         });
-        let owner = Owner { node, alive: Arc::new(alive), _host: None };
+        let owner = Owner { node, alive: Arc::new(alive), host: None };
         Ok(Parts {
             owner,
             runner: Runner { id: config.node, driver, end, dropped, progress },
@@ -235,6 +232,10 @@ impl AnyNode {
         open: impl FnOnce(&mut Relay, Instant) -> Request + Send + 'static,
         caller: impl FnOnce(Reply<Result<T, WriteError>>) -> Caller,
     ) -> Result<T, WriteError> {
+        if self.config.is_refused() {
+            return Err(WriteError::NoLeader);
+        }
+
         let limit = self.max_requests;
         let (reply, result) = Reply::new(&self.open, limit).ok_or(WriteError::Full { limit })?;
         let caller = caller(reply);
@@ -252,11 +253,5 @@ impl AnyNode {
             Ok(()) => Err(WriteError::Unknown),
             Err(_) => Err(WriteError::Stopped),
         }
-    }
-}
-
-impl Owner {
-    pub(crate) fn presence(&self) -> Presence {
-        Arc::downgrade(&self.alive)
     }
 }

@@ -10,11 +10,13 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::UNIX_EPOCH;
 
 use futures::channel::oneshot;
 use quorate_consensus::{Index, Membership, raft};
-use quorate_core::{Instant, NodeId};
+use quorate_core::{Instant, NodeId, Wall};
 use quorate_transport::Application;
+use quorate_transport::any_runtime::AnyRuntime;
 use quorate_wal::data_dir::Run;
 
 use crate::ClusterId;
@@ -29,6 +31,7 @@ use crate::engine::state::disk::{FullDisk, Outgoing};
 use crate::engine::state::keeper::Kept;
 use crate::engine::state::machine::erased::AnyState;
 use crate::engine::state::pulse::Pulse;
+use crate::engine::state::saveable::Saveable;
 use crate::engine::state::threads::Queues;
 use crate::engine::state::{State, Task};
 
@@ -38,6 +41,8 @@ pub(crate) struct Dispatcher {
     /// Ends the node. `None` once the node is ending.
     end: Option<oneshot::Sender<Result<(), StopError>>>,
     environment: Box<dyn Environment>,
+    /// The source of the wall time. `None` if the timer belongs to the caller.
+    runtime: Option<AnyRuntime>,
     progress: Arc<Progress>,
     bad_frames: u64,
 }
@@ -62,6 +67,7 @@ pub(crate) struct Progress {
     pub(crate) identity: OnceLock<Identity>,
     pub(crate) meter: Meter,
     pub(crate) pulse: Pulse,
+    pub(crate) saveable: Saveable,
     pub(crate) outgoing: Outgoing,
     /// The place for temporary files. Unset if the storage belongs to the caller.
     pub(crate) directory: OnceLock<PathBuf>,
@@ -151,7 +157,7 @@ impl Dispatcher {
         progress: Arc<Progress>,
     ) -> Self {
         let place = Place::Inline(Box::new(State::new(state, Arc::clone(&progress))));
-        Self { place, end: Some(end), environment: Box::new(()), progress, bad_frames: 0 }
+        Self::at(place, end, progress)
     }
 
     /// Makes an application whose state is on the threads behind `queues`.
@@ -159,13 +165,21 @@ impl Dispatcher {
         end: oneshot::Sender<Result<(), StopError>>,
         progress: Arc<Progress>,
         queues: Queues,
-        environment: Box<dyn Environment>,
     ) -> Self {
-        Self { place: Place::Threads(queues), end: Some(end), environment, progress, bad_frames: 0 }
+        Self::at(Place::Threads(queues), end, progress)
     }
 
-    pub(crate) fn with_environment(self, environment: Box<dyn Environment>) -> Self {
-        Self { environment, ..self }
+    pub(crate) fn within(self, environment: Box<dyn Environment>, runtime: &AnyRuntime) -> Self {
+        Self { environment, runtime: Some(runtime.clone()), ..self }
+    }
+
+    fn at(
+        place: Place,
+        end: oneshot::Sender<Result<(), StopError>>,
+        progress: Arc<Progress>,
+    ) -> Self {
+        let environment = Box::new(());
+        Self { place, end: Some(end), environment, runtime: None, progress, bad_frames: 0 }
     }
 
     /// Passes `task` to the state.
@@ -210,6 +224,7 @@ impl Dispatcher {
     pub(crate) fn status(&self, relay: &Relay) -> Status {
         let mut status = relay.status();
         status.applied = Index(self.progress.applied.load(Ordering::Relaxed));
+        status.snapshot_error = status.snapshot_error.or_else(|| self.progress.saveable.error());
         status.bad_frames += self.bad_frames;
         self.environment.measure(&mut status);
         self.progress.report_directory(&mut status);
@@ -229,12 +244,15 @@ impl Application<Relay> for Dispatcher {
         self.give(relay, now, Task::Deliver(delivery));
     }
 
-    fn event_to(&mut self, relay: &mut Relay, _: Instant, event: Event) {
+    fn event_to(&mut self, relay: &mut Relay, now: Instant, event: Event) {
         #[cfg(feature = "tracing")]
         crate::engine::admin::events::report(relay, &event);
 
         if let (Event::Raft(_) | Event::Identified(_), Some(raft)) = (&event, relay.raft()) {
             self.environment.set_leader(raft.status().leader, raft.membership());
+        }
+        if let (Event::WallTimeDue, Some(runtime)) = (&event, &self.runtime) {
+            relay.handle_wall_time(now, Wall::from(UNIX_EPOCH + runtime.time_since_1970()));
         }
         self.event(event);
     }
@@ -245,7 +263,7 @@ impl Application<Relay> for Dispatcher {
                 self.progress.term.store(term.0, Ordering::Relaxed);
                 self.progress.set_leader(leader);
             }
-            Event::Raft(_) => {}
+            Event::Raft(_) | Event::WallTimeDue => {}
             Event::Address { node, address } => self.environment.set_address(node, &address),
             Event::Identified(identity) => {
                 self.progress.identity.get_or_init(|| identity.clone());

@@ -20,7 +20,7 @@ impl<S: Machine> Node<S> {
     ///                   leader:      sends it the state, then makes it a voter
     /// ```
     ///
-    /// Start the node with empty [`founders`][founders], before or after this call. It
+    /// Start the node with a member among its peers, before or after this call. It
     /// votes once it has the state. A node that was removed, and still has its data, must be added
     /// before it is started. If the node is removed before it votes, this ends as well.
     ///
@@ -31,7 +31,6 @@ impl<S: Machine> Node<S> {
     ///
     /// [`WriteError`]. After [`Unknown`](WriteError::Unknown), call this again.
     ///
-    /// [founders]: crate::Config::founders
     /// [`Status::peer_problems`]: crate::Status::peer_problems
     ///
     /// # Examples
@@ -40,8 +39,7 @@ impl<S: Machine> Node<S> {
     /// use quorate::{Config, Node, NodeId, StateMachine, StartError, WriteError};
     ///
     /// // On the new machine.
-    /// async fn join<S: StateMachine>(mut config: Config) -> Result<Node<S>, StartError> {
-    ///     config.founders.clear();
+    /// async fn join<S: StateMachine>(config: Config) -> Result<Node<S>, StartError> {
     ///     Node::start(config).await
     /// }
     ///
@@ -172,8 +170,10 @@ impl AnyNode {
         if bytes > ADDRESS_BYTES_MAX {
             return Err(WriteError::TooLarge { bytes, max: ADDRESS_BYTES_MAX });
         }
-        if self.uses_tcp {
+        if let Some(part) = &self.config.part {
             self.check_address(member.node, &member.address).await?;
+            let listed = part.list_host(member.node, &member.address).await;
+            listed.map_err(|_| WriteError::NoLeader)?;
         }
         self.change(Content::Member { member, is_forced: false }).await
     }
@@ -201,7 +201,11 @@ impl AnyNode {
         let address = self.inspect(move |relay, _| relay.removable_address(node)).await;
         let address = address.ok_or(WriteError::Stopped)??;
         let member = Member::new(node, false, address);
-        self.change(Content::Member { member, is_forced }).await
+        self.change(Content::Member { member, is_forced }).await?;
+        if let Some(part) = &self.config.part {
+            part.unlist_host(node).await;
+        }
+        Ok(())
     }
 }
 

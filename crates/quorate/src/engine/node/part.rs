@@ -6,9 +6,9 @@ use futures::future::BoxFuture;
 
 use super::{AnyNode, Node, Owner};
 use crate::engine::server::part::{BeforeStop, NodeOperations, open_part};
-use crate::server::{Host, Opening};
+use crate::server::{Host, Opening, Tuning};
 use crate::store::Store;
-use crate::{Config, DiskMachine, Machine, OnDisk, StartError, StateMachine};
+use crate::{DiskMachine, Machine, OnDisk, StartError, StateMachine};
 
 impl<S: StateMachine> Node<S> {
     /// Like [`start`](Self::start), as the part `name` of `host`. The host supplies the peers, the
@@ -36,20 +36,18 @@ impl<S: StateMachine> Node<S> {
 
     /// Like [`on`](Self::on), and `tune` changes the default timeouts and limits.
     ///
-    /// The table `[parts.NAME]` in the settings of the host overrides `tune`. It has the keys
-    /// `client_address`, for a further port, and those from [`cluster`](Config::cluster) on.
+    /// The table `[parts.NAME]` in the settings of the host overrides `tune`.
     ///
     /// # Errors
     ///
-    /// [`StartError::Config`] if `tune` changes a field that the host decides: `node`, `data`,
-    /// `creates_directory`, `peers`, `founders`, `listen`, `trusts_network` or `tls`.
+    /// See [`StartError`].
     pub async fn on_with(
         host: &Host,
         name: &str,
-        tune: impl FnOnce(&mut Config) + Send,
+        tune: impl FnOnce(&mut Tuning) + Send,
     ) -> Result<Self, StartError> {
         let (opening, config) = open_part(host, name, "node", tune).await?;
-        attach(Self::start(config).await?, opening, None).await
+        attach(Self::launch(config).await?, opening, None).await
     }
 }
 
@@ -72,10 +70,10 @@ impl<M: DiskMachine> Node<OnDisk<M>> {
         host: &Host,
         name: &str,
         store: impl Store,
-        tune: impl FnOnce(&mut Config) + Send,
+        tune: impl FnOnce(&mut Tuning) + Send,
     ) -> Result<Self, StartError> {
         let (opening, config) = open_part(host, name, "disk-node", tune).await?;
-        attach(Self::start_on(config, store).await?, opening, None).await
+        attach(Self::launch_on(config, store).await?, opening, None).await
     }
 }
 
@@ -98,8 +96,8 @@ fn attach_any(
 ) -> BoxFuture<'static, Result<Owner, StartError>> {
     let operations = operations_of(&owner, before_stop);
     Box::pin(async move {
-        let host = opening.attach(operations).await.map_err(StartError::Host)?;
-        Ok(Owner { _host: Some(host), ..owner })
+        let host = opening.attach(operations).await?;
+        Ok(Owner { host: Some(host), ..owner })
     })
 }
 
@@ -119,7 +117,7 @@ mod tests {
 
     use super::*;
     use crate::server::{MemberChange, Operations as _};
-    use crate::{HostConfig, NodeId, StopError};
+    use crate::{NodeId, StopError};
 
     #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
     struct Counter(u64);
@@ -137,11 +135,13 @@ mod tests {
     fn start_three(time: &VirtualTime) -> [(Host, Node<Counter>); 3] {
         let network = Network::new(time, 3, 1, &Knobs::calm());
         let peers = [1, 2, 3].map(|id| (NodeId(id), format!("10.0.0.{id}:7100")));
-        peers.clone().map(|(id, _)| {
-            let mut config = HostConfig::new(id, "data", peers.clone());
-            config.bootstrap = true;
-            let builder = Host::builder(config).runtime(network.runtime(id));
-            let host = time.run(builder.disks(|_| Ok(Disk::new())).start()).unwrap();
+        let hosts = peers.clone().map(|(id, _)| {
+            let builder = Host::builder(crate::Config::new(id, "data", peers.clone()));
+            let builder = builder.runtime(network.runtime(id));
+            time.run(builder.disks(|_| Ok(Disk::new())).start()).unwrap()
+        });
+        time.run(hosts[0].init()).unwrap();
+        hosts.map(|host| {
             let node = time.run(Node::on(&host, "counter")).unwrap();
             (host, node)
         })

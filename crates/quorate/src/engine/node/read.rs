@@ -220,11 +220,23 @@ impl AnyNode {
         patience: Duration,
         read: F,
     ) -> impl Future<Output = Result<R, ReadError>> + use<R, F> {
-        let begun = self.begin_view(policy, patience, read);
+        let begun = self.begin_view(policy, patience, self.max_requests, read);
         async move {
             let outcome = begun?.await.map_err(|_| ReadError::Stopped)?;
             outcome.map(resume_panic)
         }
+    }
+
+    /// Makes the read of a readiness check. A node that refuses further writes still serves, so
+    /// open requests do not take the room of this read.
+    pub(super) async fn probe(
+        &self,
+        patience: Duration,
+        read: impl FnOnce(View<'_>) + Send + 'static,
+    ) -> Result<(), ReadError> {
+        let limit = self.max_requests.saturating_add(PROBES_MAX);
+        let begun = self.begin_view(ReadPolicy::Index, patience, limit, read)?;
+        begun.await.map_err(|_| ReadError::Stopped)?.map(resume_panic)
     }
 
     pub(crate) fn wait_for(
@@ -273,9 +285,13 @@ impl AnyNode {
         &self,
         policy: ReadPolicy,
         patience: Duration,
+        limit: usize,
         read: impl FnOnce(View<'_>) -> R + Send + 'static,
     ) -> Result<oneshot::Receiver<Outcome<R>>, ReadError> {
-        let limit = self.max_requests;
+        if self.config.is_refused() {
+            return Err(ReadError::NoLeader);
+        }
+
         let (reply, result) = Reply::new(&self.open, limit).ok_or(ReadError::Full { limit })?;
         let call = Box::new(move |view: Result<View<'_>, ReadError>| {
             reply.send(view.and_then(|view| view.run(read)));
@@ -301,3 +317,6 @@ impl AnyNode {
 fn resume_panic<R>(caught: thread::Result<R>) -> R {
     caught.unwrap_or_else(|panic| resume_unwind(panic))
 }
+
+/// The number of readiness checks that may be open beyond `max_requests`.
+const PROBES_MAX: usize = 8;

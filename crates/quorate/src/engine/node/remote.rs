@@ -10,11 +10,11 @@ use std::sync::atomic::Ordering;
 use futures::future::BoxFuture;
 use quorate_consensus::Index;
 use quorate_consensus::raft::ReadPolicy;
-use quorate_transport::rpc;
 
-use super::{AnyNode, Node};
+use super::AnyNode;
 use crate::engine::admin::health::read_timeout;
 use crate::engine::admin::meter::Kind;
+use crate::engine::config::NodeConfig;
 use crate::engine::node::dispatcher::Progress;
 use crate::engine::protocol::batch::Batch;
 use crate::engine::protocol::calls::{Answer, Call, Operation};
@@ -22,7 +22,7 @@ use crate::engine::protocol::entry::Member;
 use crate::engine::server::files::Files;
 use crate::engine::server::service::{Authorizer, Backend, ClientService, value_of};
 use crate::engine::state::backlog::Backlogs;
-use crate::{ClientError, Config, Machine, ReadError, Status, StopError};
+use crate::{ClientError, ReadError, Status, StopError};
 pub(crate) use backups::Backups;
 use queries::Queries;
 
@@ -38,7 +38,7 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &NodeConfig) -> Self {
         Self {
             authorizer: Authorizer::new(config),
             queries: Queries::new(config.max_requests),
@@ -53,39 +53,7 @@ impl Remote {
     }
 }
 
-impl<S: Machine> Node<S> {
-    /// Answers one call of a [`Client`](crate::Client), for a program that runs an
-    /// [`rpc::Server`] of its own. Other programs set
-    /// [`Config::client_address`](crate::Config::client_address) instead.
-    ///
-    /// The first byte of these calls is at least 128, so the server can tell them from its own.
-    /// It must allow bodies of 8 MiB. Unless this node requires TLS, each caller
-    /// has all rights.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use quorate::{Node, StateMachine};
-    /// use quorate_transport::rpc::{Request, Response};
-    ///
-    /// async fn service<S: StateMachine>(node: Node<S>, request: Request) -> Response {
-    ///     match request.body.first() {
-    ///         Some(128..) => node.answer(request).await,
-    ///         _ => "a reply in the protocol of this program".into(),
-    ///     }
-    /// }
-    /// ```
-    pub async fn answer(&self, request: rpc::Request) -> rpc::Response {
-        self.any().answer(request).await
-    }
-}
-
 impl AnyNode {
-    /// The box keeps the code of the future in this crate.
-    fn answer(&self, request: rpc::Request) -> BoxFuture<'_, rpc::Response> {
-        Box::pin(ClientService(self).answer(request))
-    }
-
     async fn change_remote(&self, member: Member, is_forced: bool) -> Result<(), ClientError> {
         let node = member.node;
         match &member {
@@ -107,7 +75,7 @@ impl AnyNode {
 }
 
 impl Backend for AnyNode {
-    fn config(&self) -> &Config {
+    fn config(&self) -> &NodeConfig {
         &self.config
     }
 
@@ -178,7 +146,7 @@ impl Backend for AnyNode {
 
     async fn check_readiness(&self) -> Result<(), String> {
         let timeout = read_timeout(self.config());
-        match self.view(ReadPolicy::Index, timeout, |_| ()).await {
+        match self.check_state(timeout).await {
             Ok(()) => Ok(()),
             Err(ReadError::NoLeader) if self.progress().leader().is_some() => {
                 Err(format!("no leader has confirmed a read within {timeout:?}"))

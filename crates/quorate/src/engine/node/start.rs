@@ -17,26 +17,29 @@ use quorate_wal::data_dir::Upkeep;
 use quorate_wal::{Directory, Wal};
 use room::Room;
 
-use crate::engine::config::{Config, addresses};
+use crate::engine::config::NodeConfig;
 use crate::engine::error::StartError;
 use crate::engine::node::{AnyNode, Node, Owner, Parts};
 use crate::engine::protocol::directory_numbers::DirectoryNumbers;
 use crate::engine::protocol::relay::{Contact, Notes, Relay, Setup};
 use crate::engine::server::files::Files;
-use crate::engine::server::{Driven, Server, closing, directory};
+use crate::engine::server::part::start_private;
+use crate::engine::server::{Driven, Server, directory};
 use crate::engine::state::disk::OwnedStore;
 use crate::engine::state::keeper::InitialState;
 use crate::engine::state::machine::StateMachine;
 
 impl<S: StateMachine> Node<S> {
-    /// Starts a node on the present tokio runtime, which needs `net` and `time`. Does not wait for
-    /// a leader: requests do. [`status`](Self::status) names the peers that the node waits for.
-    /// Under another executor, the node runs on up to four threads that the process shares.
+    /// Starts a node as the part `main` of a [`Host`](crate::Host) of its own. Does not wait for a
+    /// leader: requests do. [`status`](Self::status) says what the node waits for.
     ///
-    /// To bootstrap a cluster, all [initial members](Config::founders) must run once. If a node has
-    /// lost its data, start it in the same way with an empty directory. The others rebuild it
-    /// before it votes. Repairing a corrupt end of the log needs a new file, so on a full disk the
-    /// node may not start until there is room.
+    /// The host runs on the present tokio runtime, which needs `net` and `time`. Under another
+    /// executor, it runs on up to four threads that the process shares.
+    ///
+    /// A new cluster needs [`init`](crate::Host::init) or `quorate init`, unless it is on one
+    /// machine. If a node has lost its data, start it in the same way with an empty directory. The
+    /// others rebuild it before it votes. Repairing a corrupt end of the log needs a new file, so
+    /// on a full disk the node may not start until there is room.
     ///
     /// A node whose directory was rolled back would forget its votes. At startup, it therefore asks
     /// its peers what they remember of the directory, which takes up to a second if one of them
@@ -77,10 +80,17 @@ impl<S: StateMachine> Node<S> {
     ///
     /// async fn start<S: StateMachine>(own: u64) -> Result<Node<S>, StartError> {
     ///     let peers = [1, 2, 3].map(|n| (NodeId(n), format!("db-{n}.internal:7100")));
-    ///     Node::start(Config::new(NodeId(own), "data", peers)).await
+    ///     let mut config = Config::new(NodeId(own), "data", peers);
+    ///     config.trusts_network = true; // or else set `tls`
+    ///     Node::start(config).await
     /// }
     /// ```
-    pub async fn start(config: Config) -> Result<Self, StartError> {
+    pub async fn start(config: crate::Config) -> Result<Self, StartError> {
+        start_private(config, |host, name| async move { Self::on(&host, name).await }).await
+    }
+
+    /// Starts the node of a part that is being opened.
+    pub(crate) async fn launch(config: NodeConfig) -> Result<Self, StartError> {
         launch_in_memory(config, InitialState::in_memory::<S>()).await.map(Self::around)
     }
 }
@@ -89,13 +99,13 @@ impl<S: StateMachine> Node<S> {
 type Launch = BoxFuture<'static, Result<Owner, StartError>>;
 
 /// Checks the directory for one kind of state, before the log is opened. Blocks.
-type Prepare = Box<dyn FnOnce(&Config) -> Result<ReadLog, StartError> + Send>;
+type Prepare = Box<dyn FnOnce(&NodeConfig) -> Result<ReadLog, StartError> + Send>;
 
 /// Reads a node from its open log. Blocks.
-type ReadLog = Box<dyn FnOnce(&Config, Log) -> Result<Opened, StartError> + Send>;
+type ReadLog = Box<dyn FnOnce(&NodeConfig, Log) -> Result<Opened, StartError> + Send>;
 
-fn launch_in_memory(config: Config, state: InitialState) -> Launch {
-    let prepare = |config: &Config| -> Result<ReadLog, StartError> {
+fn launch_in_memory(config: NodeConfig, state: InitialState) -> Launch {
+    let prepare = |config: &NodeConfig| -> Result<ReadLog, StartError> {
         if directory::has_store(config)? {
             return Err(StartError::OtherState { path: config.data.clone(), reason: ON_DISK });
         }
@@ -105,8 +115,8 @@ fn launch_in_memory(config: Config, state: InitialState) -> Launch {
 }
 
 /// Starts the node in the directory of `config`.
-async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
-    let (mut server, contacts) = Server::open(&config, PROTOCOL).await?;
+async fn launch(config: NodeConfig, prepare: Prepare) -> Result<Owner, StartError> {
+    let (mut server, contacts) = Server::open(&config, PROTOCOL)?;
     server.sockets.tcp.set_leader(None);
 
     let own_config = config.clone();
@@ -138,7 +148,6 @@ async fn launch(config: Config, prepare: Prepare) -> Result<Owner, StartError> {
     {
         runner.progress.full_disk.get_or_init(|| Arc::clone(&store.full_disk));
     }
-    closing::register(&config, owner.presence(), owner.node.ending());
     server.add_upkeep(keep_up(Arc::clone(&owner.node), contacts, numbers, files));
 
     let close = move || {
@@ -197,11 +206,10 @@ impl Drop for Closing {
 }
 
 /// Opens the log, which locks the directory.
-fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
+fn open_log(config: &NodeConfig) -> Result<(Log, Wal), StartError> {
     directory::check_owner(config)?;
     let is_new = !directory::has_log(config)?;
     if is_new {
-        addresses::check_founders(config)?;
         directory::note_lost_log(config)?;
     }
 
@@ -219,7 +227,7 @@ fn open_log(config: &Config) -> Result<(Log, Wal), StartError> {
 }
 
 /// Reads the log. Blocks for a time that grows with its size.
-fn read_log(config: &Config, log: Log, mut state: InitialState) -> Result<Opened, StartError> {
+fn read_log(config: &NodeConfig, log: Log, mut state: InitialState) -> Result<Opened, StartError> {
     let runtime = config.runtime();
     let storage = &log.storage;
     let setup = Setup {
@@ -247,11 +255,11 @@ fn read_log(config: &Config, log: Log, mut state: InitialState) -> Result<Opened
 /// Returns the settings of a log that fits the disk of the directory.
 #[must_use]
 #[doc(hidden)]
-pub fn fitted_log_config(config: &Config) -> quorate_wal::Config {
+pub fn fitted_log_config(config: &NodeConfig) -> quorate_wal::Config {
     Room::of(config).fit(log_config(config))
 }
 
-pub(crate) fn log_config(node: &Config) -> quorate_wal::Config {
+pub(crate) fn log_config(node: &NodeConfig) -> quorate_wal::Config {
     let mut config = quorate_wal::Config::default();
     config.seed = node.runtime().simulated_random();
     // Raft keeps the newest entries in memory itself.

@@ -1,6 +1,7 @@
 //! The writes of a node.
 
 use std::num::NonZeroU32;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -8,7 +9,8 @@ use super::{AnyNode, Node, RequestKey};
 use crate::codec::{self, EncodeError};
 use crate::engine::admin::meter::Kind;
 use crate::engine::error::WriteError;
-use crate::engine::protocol::relay::{Content, Relay};
+use crate::engine::protocol::keys::KeyLimits;
+use crate::engine::protocol::relay::Content;
 use crate::engine::state::Caller;
 use crate::engine::state::machine::Machine;
 use crate::engine::state::machine::erased::{AnyAnswer, downcast};
@@ -46,32 +48,39 @@ impl<S: Machine> Node<S> {
     /// }
     /// ```
     pub async fn write(&self, command: S::Command) -> Result<S::Answer, WriteError> {
-        let write = self.encode(command);
-        self.any().write(None, write).await.map(|answer| downcast(answer))
+        let write = self.encode(command).map(Content::Command);
+        self.any().write(write).await.map(|answer| downcast(answer))
     }
 
-    /// Like [`write`](Self::write), for a client that may repeat its request at any node, also
-    /// after [`WriteError::Unknown`]. The command is applied once for each `key`.
+    /// Like [`write`](Self::write), with an idempotency key: any text, or a [`RequestKey`]. The
+    /// command is applied once for each key, and a repeat at any node gets the first answer. So the
+    /// call is safe to repeat after each error, also after [`WriteError::Unknown`].
     ///
-    /// A client has one open request at a time, and the numbers of its requests rise. The last
-    /// 100,000 clients are remembered, unless [`set_max_clients`](Self::set_max_clients) changes
-    /// this. The repeat of a forgotten client is applied again.
+    /// A key is kept for **10 minutes at least**, and longer while there is room. The table has
+    /// 128 MiB, and a key takes 128 bytes plus its encoded answer. That sustains 1,000 new keys a
+    /// second with answers of up to 90 bytes. A full table refuses new keys, and forgets none
+    /// early. [`set_key_limits`](Self::set_key_limits) changes both limits.
     ///
-    /// This does not suit idempotency keys, such as a random key in each HTTP request: each key
-    /// would be a client, and be forgotten within seconds under load. Keep such keys in the state
-    /// instead, each with its answer, and expire them by a time that the commands carry.
+    /// Keys age by the wall time that a majority of the voters has reached, so one clock that is
+    /// ahead expires nothing. They survive restarts, and are part of each backup.
     ///
-    /// Source: Ongaro, "Consensus: Bridging Theory and Practice" (2014), section 6.3.
+    /// All callers share one set of keys. If your users choose the keys, put the user in front, as
+    /// in `"ada/4711"`. Otherwise, one of them could get the answer of another.
     ///
     /// # Errors
     ///
-    /// [`WriteError`]. It is [`Unknown`](WriteError::Unknown) if the client has written a later
-    /// request already.
+    /// - [`Mismatch`](WriteError::Mismatch) if the key was used for another command. A repeat must
+    ///   therefore not have a new time or random number. The order within sets and maps, the names
+    ///   of types, and fields of structs that are empty make no difference.
+    /// - [`TooManyKeys`](WriteError::TooManyKeys) if the key is new, and the table is full.
+    /// - [`Unknown`](WriteError::Unknown) also if a client that numbers its requests has written a
+    ///   later one, or if the first answer does not round-trip.
+    /// - The errors of [`write`](Self::write).
     ///
     /// # Examples
     ///
     /// ```
-    /// use quorate::{Node, RequestKey, WriteError};
+    /// use quorate::{Node, WriteError};
     /// # #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
     /// # struct Counter { total: u64 }
     /// # impl quorate::StateMachine for Counter {
@@ -80,7 +89,7 @@ impl<S: Machine> Node<S> {
     /// #     fn apply(&mut self, amount: u64) -> u64 { self.total += amount; self.total }
     /// # }
     ///
-    /// async fn count_once(node: &Node<Counter>, key: RequestKey) -> Result<u64, WriteError> {
+    /// async fn count_once(node: &Node<Counter>, key: &str) -> Result<u64, WriteError> {
     ///     match node.write_once(key, 1).await {
     ///         // The key makes the repeat safe, even if the first attempt was applied.
     ///         Err(WriteError::Unknown) => node.write_once(key, 1).await,
@@ -88,18 +97,48 @@ impl<S: Machine> Node<S> {
     ///     }
     /// }
     /// ```
+    #[doc(alias = "idempotency key")]
     pub async fn write_once(
         &self,
-        key: RequestKey,
+        key: impl Into<RequestKey>,
         command: S::Command,
     ) -> Result<S::Answer, WriteError> {
-        let write = self.encode(command);
-        self.any().write(Some(key), write).await.map(|answer| downcast(answer))
+        let write = self.encode_keyed(key.into(), command);
+        self.any().write(write).await.map(|answer| downcast(answer))
     }
 
-    /// Sets how many clients of [`write_once`](Self::write_once) the cluster remembers. Default:
-    /// 100,000. It remembers as many [remote clients](crate::Client) in addition. The limit is part
-    /// of the replicated state, so one call changes it on all nodes.
+    /// Sets for how long the keys of [`write_once`](Self::write_once) are kept at least, and the
+    /// size of their table. Default: 10 minutes and 128 MiB. The limits are part of the replicated
+    /// state, so one call changes them on all nodes, also for the present keys.
+    ///
+    /// The table grows to `max_bytes` in the memory of each node, also for a state on disk.
+    ///
+    /// # Errors
+    ///
+    /// [`WriteError`]. After [`Unknown`](WriteError::Unknown), call this again.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use quorate::{Node, StateMachine, WriteError};
+    ///
+    /// /// Keeps each key for a day. That leaves room for about 20 new keys a second.
+    /// async fn keep_keys_longer<S: StateMachine>(node: &Node<S>) -> Result<(), WriteError> {
+    ///     node.set_key_limits(Duration::from_hours(24), 256 << 20).await
+    /// }
+    /// ```
+    pub async fn set_key_limits(
+        &self,
+        retention: Duration,
+        max_bytes: u64,
+    ) -> Result<(), WriteError> {
+        self.any().change(Content::KeyLimits(KeyLimits::new(retention, max_bytes))).await
+    }
+
+    /// Sets how many [remote clients](crate::Client) the cluster remembers. Default: 100,000. The
+    /// limit is part of the replicated state, so one call changes it on all nodes.
     ///
     /// Each client takes about 300 bytes of memory. Stored answers have a limit of 16 MiB together;
     /// a repeat whose answer is gone ends as [`Unknown`](WriteError::Unknown).
@@ -129,24 +168,23 @@ impl<S: Machine> Node<S> {
         S::fill_ids(&mut command, || self.any().random());
         self.any().check_command(codec::encode(&command))
     }
+
+    fn encode_keyed(&self, key: RequestKey, command: S::Command) -> Result<Content, WriteError> {
+        // Each attempt gets other random ids, so the fingerprint must not include them.
+        let claim = key.claim(&command);
+        Ok(Content::Keyed(claim, self.encode(command)?))
+    }
 }
 
 impl AnyNode {
     /// Writes a command. A failure to encode it is passed in, so that the metrics count it.
     async fn write(
         &self,
-        key: Option<RequestKey>,
-        encoded: Result<Bytes, WriteError>,
+        encoded: Result<Content, WriteError>,
     ) -> Result<Box<dyn AnyAnswer>, WriteError> {
         let written = async {
-            let command = encoded?;
-            let open = move |relay: &mut Relay, now| match key {
-                Some(RequestKey { client, number }) => {
-                    relay.write_once(now, client, number, command)
-                }
-                None => relay.write(now, Content::Command(command)),
-            };
-            self.request(open, Caller::Write).await
+            let content = encoded?;
+            self.request(|relay, now| relay.write(now, content), Caller::Write).await
         };
         self.observe(Kind::Write, written).await
     }
@@ -156,6 +194,9 @@ impl AnyNode {
             Ok(encoded) => encoded,
             Err(error) => {
                 *self.command_error() = Some(error.to_string());
+                if error.is_too_deep() {
+                    return Err(WriteError::TooDeep { reason: error.to_string() });
+                }
                 return Err(WriteError::Unreadable);
             }
         };

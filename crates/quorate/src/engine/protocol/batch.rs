@@ -95,6 +95,10 @@ impl BatchAnswers {
         }
     }
 
+    pub(crate) const fn writes(&self) -> usize {
+        self.outcomes.len()
+    }
+
     pub(crate) fn unknown_writes(&self) -> usize {
         self.outcomes.iter().filter(|outcome| **outcome == WriteOutcome::Unknown).count()
     }

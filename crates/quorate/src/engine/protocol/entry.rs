@@ -2,41 +2,54 @@
 //!
 //! ```text
 //! entry      u8 form | body      128 write         key | command
-//!                                129 write_once    key | command; the sender is a client
+//!                                129 write_once    key | command; of a client; only read
 //!                                130 member        key | member
 //!                                131 cluster       u64: the identity of the cluster
 //!                                132 restored      identity | u64 microseconds since 1970
 //!                                133 max_clients   key | u32, not 0
 //!                                134 batch         key | batch; the key only finds the caller
 //!                                135 version_2     key; only read
+//!                                136 clock         u64 nanoseconds since 1970 | u64 index
+//!                                137 keyed write   key | claim | command
+//!                                138 key limits    key | limits
 //!                                0 to 127          not written by a node of this crate
 //! key        u128 sender | u64 number | u64 oldest open number
 //! member     u64 node | u8 0 = removed, 1 = added, 2 = added as a read replica | address
 //! ```
 //!
 //! Integers are little-endian. An address is a `String` as in `quorate_core::Wire`. Changes of
-//! members have a key, because a late repeat would otherwise undo a later change.
+//! members have a key, because a late repeat would otherwise undo a later change. `keys.rs`
+//! specifies claims and limits.
 
 use std::num::NonZeroU32;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use quorate_core::{DecodeError, NodeId, Wire};
+use quorate_consensus::Index;
+use quorate_core::{DecodeError, NodeId, Wall, Wire};
 
 use crate::engine::protocol::batch::Batch;
 use crate::engine::protocol::identity::Identity;
+use crate::engine::protocol::keys::{Claim, KeyLimits};
 use crate::engine::protocol::requests::{Group, Key, Request};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Entry {
     /// A command for the state.
     Write(Key, Bytes),
+    /// A command with an idempotency key. `key` identifies this attempt: a copy of an attempt that
+    /// was refused must not be applied later, when the table of keys has room.
+    KeyedWrite { key: Key, claim: Claim, command: Bytes },
+    /// The retention and the room of idempotency keys.
+    KeyLimits(Key, KeyLimits),
+    /// Advances the replicated clock.
+    Clock(Stamp),
     /// A node is added to the cluster, or removed.
     Member(Key, Member),
     /// The identity of the cluster. All nodes compare their states at this entry.
     Cluster(u64),
     /// The first entry after a recovery, with the new identity and the time.
     Restored { identity: Identity, micros: u64 },
-    /// The number of clients of `write_once` that the cluster remembers.
+    /// The number of remote clients that the cluster remembers.
     MaxClients(Key, NonZeroU32),
     /// Commands of a remote client.
     Batch(Key, Batch),
@@ -44,6 +57,14 @@ pub(crate) enum Entry {
     Version2(Key),
     /// An entry of an older binary, which `StateMachine::migrate_command` reads.
     Foreign(Bytes),
+}
+
+/// A wall time that a majority of the voters has reached.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Stamp {
+    pub(crate) time: Wall,
+    /// An entry that was committed before the clocks of that majority were read.
+    pub(crate) after: Index,
 }
 
 /// A node that was added or removed.
@@ -79,12 +100,19 @@ impl Entry {
     pub(crate) const fn key(&self) -> Option<Key> {
         match self {
             Self::Write(key, _)
+            | Self::KeyedWrite { key, .. }
+            | Self::KeyLimits(key, _)
             | Self::Member(key, _)
             | Self::MaxClients(key, _)
             | Self::Batch(key, _)
             | Self::Version2(key) => Some(*key),
-            Self::Cluster(_) | Self::Restored { .. } | Self::Foreign(_) => None,
+            Self::Clock(_) | Self::Cluster(_) | Self::Restored { .. } | Self::Foreign(_) => None,
         }
+    }
+
+    /// Returns whether the effect of the `encoded` entry depends on the replicated clock.
+    pub(crate) fn reads_clock(encoded: &[u8]) -> bool {
+        encoded.first() == Some(&KEYED_WRITE)
     }
 }
 
@@ -92,6 +120,22 @@ impl Wire for Entry {
     fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Write(key, command) => encode_write(*key, command, out),
+            Self::KeyedWrite { key, claim, command } => {
+                out.put_u8(KEYED_WRITE);
+                encode_key(*key, out);
+                claim.encode(out);
+                out.extend_from_slice(command);
+            }
+            Self::KeyLimits(key, limits) => {
+                out.put_u8(KEY_LIMITS);
+                encode_key(*key, out);
+                limits.encode(out);
+            }
+            Self::Clock(Stamp { time, after }) => {
+                out.put_u8(CLOCK);
+                out.put_u64_le(time.0);
+                out.put_u64_le(after.0);
+            }
             Self::Member(key, member) => {
                 out.put_u8(MEMBER);
                 encode_key(*key, out);
@@ -134,6 +178,18 @@ impl Wire for Entry {
                 // The command is the rest of the entry.
                 Self::Write(key, std::mem::take(input))
             }
+            KEYED_WRITE => Self::KeyedWrite {
+                key: decode_key(Group::Node, input)?,
+                claim: Claim::decode(input)?,
+                command: std::mem::take(input),
+            },
+            KEY_LIMITS => {
+                Self::KeyLimits(decode_key(Group::Node, input)?, KeyLimits::decode(input)?)
+            }
+            CLOCK => Self::Clock(Stamp {
+                time: Wall(input.try_get_u64_le()?),
+                after: Index(input.try_get_u64_le()?),
+            }),
             MEMBER => Self::Member(decode_key(Group::Node, input)?, Member::decode(input)?),
             CLUSTER => Self::Cluster(input.try_get_u64_le()?),
             RESTORED => Self::Restored {
@@ -211,5 +267,8 @@ const RESTORED: u8 = 132;
 const MAX_CLIENTS: u8 = 133;
 const BATCH: u8 = 134;
 const VERSION_2: u8 = 135;
+const CLOCK: u8 = 136;
+const KEYED_WRITE: u8 = 137;
+const KEY_LIMITS: u8 = 138;
 
 const KEY_BYTES: usize = 32;

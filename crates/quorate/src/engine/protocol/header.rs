@@ -28,7 +28,7 @@ pub(crate) struct Header {
     pub(crate) label: Label,
     /// The nodes that were added or removed since the cluster was bootstrapped.
     pub(crate) members: BTreeMap<NodeId, Member>,
-    /// The number of clients of `write_once` that the cluster remembers.
+    /// The number of remote clients that the cluster remembers.
     pub(crate) max_clients: u32,
 }
 

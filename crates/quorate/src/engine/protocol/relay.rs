@@ -18,17 +18,21 @@
 //! | `directories`, `forks` | protect against replaced and rolled back directories |
 //! | `rivals` | decide which node stops when two clusters claim the same members |
 //! | `open`, `content`, `lane`, `reads` | queue and retry writes and reads, with flow control |
+//! | `admission` | keep writes out of the log while the state is slow |
 //! | `vetting` | check a request before it is proposed, such as for compatibility |
 //! | `announcements` | tell followers about commits |
 //! | `members`, `transfer` | change the membership, and transfer the leadership |
 //! | `working` | measure the time during which the cluster can commit |
+//! | `clock` | advance the replicated clock |
 //! | `saving`, `unwritten` | write snapshots |
 //! | `copies` | commit a state on disk, and run its snapshot transfers |
 //! | `checks`, `skips` | compare states, and skip a command that panics |
 
+mod admission;
 mod announcements;
 mod bootstrap;
 mod checks;
+mod clock;
 mod contacts;
 mod content;
 mod copies;
@@ -57,6 +61,7 @@ use std::collections::{BTreeSet, VecDeque};
 use announcements::Announcements;
 use bootstrap::Bootstrap;
 use checks::Checks;
+use clock::Clock;
 use contacts::Contacts;
 use copies::Copies;
 use directories::Directories;
@@ -77,10 +82,11 @@ use stored::Stored;
 use transfer::Transfer;
 use working::Working;
 
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::protocol::entry::Entry;
 use crate::engine::protocol::identity::Identity;
 
+pub(crate) use admission::Effort;
 pub(crate) use contacts::Contact;
 pub(crate) use content::Content;
 pub(crate) use copies::{COPY_WARNING, StoreFacts, StoreReport};
@@ -108,7 +114,7 @@ pub(crate) use working::STALL_WARNING;
 /// - A node reports a cluster identity only once it is durable, and only a recovery changes it.
 #[derive(Clone, Debug)]
 pub struct Relay {
-    config: Config,
+    config: NodeConfig,
     limits: Limits,
     /// Identifies the binary that this node runs: see `Config::program`.
     program: u64,
@@ -140,6 +146,7 @@ pub struct Relay {
     /// Commits and snapshot transfers of a state on disk. `None` for a state in memory.
     copies: Option<Copies>,
     checks: Checks,
+    clock: Clock,
     skips: Skips,
     working: Working,
     /// The leadership transfers that callers are waiting for.
@@ -212,7 +219,8 @@ impl Relay {
     }
 
     /// Handles the answer of the state to [`Delivery::ProgressDue`].
-    pub(crate) const fn handle_progress(&mut self, applied: Index) {
+    pub(crate) fn handle_progress(&mut self, applied: Index) {
+        self.open.admission.note_applied(applied);
         self.applied = applied;
         self.is_progress_requested = false;
     }
@@ -308,6 +316,7 @@ impl Relay {
         self.check_transfers();
         self.check_stop();
         self.check_working();
+        self.check_clock();
         self.check_probes();
         self.review_peers();
         self.check_snapshot();
@@ -427,9 +436,13 @@ impl Relay {
             match Entry::decode(&mut data.clone()) {
                 // All nodes compare their states at such an entry. A later one supersedes it.
                 Ok(Entry::Cluster(_)) => last_check = Some(entry.index),
-                Ok(entry) => {
-                    if let Some(key) = entry.key() {
-                        self.settle(key.request);
+                Ok(Entry::Clock(stamp)) => self.clock.note_stamp(stamp),
+                Ok(decoded) => {
+                    if Entry::reads_clock(data) {
+                        self.clock.note_reader(entry.index);
+                    }
+                    if let Some(key) = decoded.key() {
+                        self.settle(key.request, entry.index);
                     }
                 }
                 // An unreadable entry is still delivered. The state stops the node there.

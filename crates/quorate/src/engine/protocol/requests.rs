@@ -2,7 +2,8 @@
 //!
 //! All nodes apply the same requests, and therefore have the same table. So its limits are
 //! constants, or are changed by an entry. They hold for three groups of senders: the generations of
-//! nodes, the clients of `write_once`, and remote clients.
+//! nodes, remote clients, and the clients of `write_once` in the logs of release 0.1. The first
+//! idempotency key after an upgrade moves the last group to the table of `keys.rs`.
 //!
 //! | number of the request | effect |
 //! |---|---|
@@ -30,6 +31,8 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::Index;
 use quorate_core::{DecodeError, Wire, varint};
 
+use crate::engine::protocol::keys::{Claim, KeyTable};
+
 /// Identifies a request.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Request {
@@ -52,7 +55,7 @@ pub(crate) struct Key {
 pub(crate) enum Group {
     /// A generation of a node: the time from one start to the next.
     Node = 0,
-    /// A client of `write_once`.
+    /// A client of `write_once` in release 0.1.
     Client = 1,
     /// A `Client` in another process.
     Remote = 2,
@@ -169,6 +172,18 @@ impl Requests {
             Known::New if stamp >= index => Known::TooOld,
             known => known,
         }
+    }
+
+    /// Moves the clients of release 0.1 to `keys`, as if the entry `index` had their last requests.
+    pub(crate) fn move_clients(&mut self, keys: &mut KeyTable, index: Index) {
+        if self.counts[Group::Client as usize] == 0 {
+            return;
+        }
+        for ((_, client), sender) in self.senders.range((Group::Client, 0)..(Group::Remote, 0)) {
+            let claim = Claim { client: *client, number: sender.oldest, fingerprint: None };
+            keys.insert(claim, sender.applied.back().and_then(|it| it.answer.as_deref()), index);
+        }
+        self.drop_before(Group::Client, u64::MAX);
     }
 
     /// Returns whether the stored table ends with the floor, which only remote clients raise.

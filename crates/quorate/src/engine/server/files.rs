@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_consensus::Index;
 
 use crate::engine::admin::status::Status;
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::{StartError, StopError};
 use crate::engine::protocol::directory_numbers::DirectoryNumbers;
 use crate::engine::server::directory;
@@ -15,7 +15,7 @@ use crate::engine::server::directory;
 /// The directory of a running node.
 #[derive(Debug)]
 pub(crate) struct Files {
-    config: Config,
+    config: NodeConfig,
     /// Locked during each write, so that none reaches a directory that the node has given up.
     is_closed: Mutex<bool>,
     used_bytes: AtomicU64,
@@ -24,7 +24,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    pub(crate) fn new(config: Config) -> Self {
+    pub(crate) fn new(config: NodeConfig) -> Self {
         let used_bytes = AtomicU64::new(0);
         Self { config, is_closed: Mutex::new(false), used_bytes, error: Mutex::new(None) }
     }

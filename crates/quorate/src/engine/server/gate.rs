@@ -22,17 +22,20 @@ use futures::channel::mpsc;
 use quorate_core::{NodeId, Wire as _, varint};
 use quorate_transport::tcp::Gate;
 
+use crate::ClusterId;
 use crate::engine::admin::status::Reason;
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::config::addresses::explain_other_port;
 use crate::engine::protocol::identity::{Credentials, Identity};
 use crate::engine::protocol::relay::{Contact, Rival};
+use crate::server::WeakPart;
 
 /// The gate of one node.
 #[derive(Debug)]
 pub(crate) struct IdentityGate {
     node: NodeId,
     has_other_peers: bool,
+    part: WeakPart,
     state: Mutex<State>,
 }
 
@@ -48,7 +51,7 @@ struct State {
 
 impl IdentityGate {
     /// Returns the gate of an empty node, and the receiver of its reports.
-    pub(crate) fn new(config: &Config) -> (Self, mpsc::Receiver<Contact>) {
+    pub(crate) fn new(config: &NodeConfig) -> (Self, mpsc::Receiver<Contact>) {
         let (contacts, receiver) = mpsc::channel(CONTACTS_MAX);
         let own = Credentials::Empty { name: config.cluster };
         let state = Mutex::new(State {
@@ -58,7 +61,10 @@ impl IdentityGate {
             contacts,
         });
         let has_other_peers = config.peers.keys().any(|peer| *peer != config.node);
-        (Self { node: config.node, has_other_peers, state }, receiver)
+        (
+            Self { node: config.node, has_other_peers, part: config.part().downgrade(), state },
+            receiver,
+        )
     }
 
     pub(crate) fn set_identity(&self, identity: Identity) {
@@ -150,8 +156,15 @@ impl Gate for IdentityGate {
     }
 
     fn dial_failed(&self, node: NodeId, address: &str, cause: &dyn Display) {
-        let cause = explain_other_port(cause.to_string(), "clients");
-        let reason = Reason::Unreachable { address: address.to_owned(), cause };
+        let Some(part) = self.part.upgrade() else { return };
+        let reason = if let Some(identity) = part.foreign_identity(node) {
+            Reason::OtherCluster { identity: ClusterId(identity) }
+        } else {
+            // A held part dials no peer, so only its host knows whether that peer runs.
+            let of_host = part.hold_reason().and_then(|_| part.why_unreachable(node));
+            let cause = of_host.unwrap_or_else(|| explain_other_port(cause.to_string(), "clients"));
+            Reason::Unreachable { address: address.to_owned(), cause }
+        };
         self.state().report(Contact::Refused { node, is_dialed: true, reason });
     }
 

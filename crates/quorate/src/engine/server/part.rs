@@ -9,20 +9,23 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream;
+use quorate_transport::any_runtime::current_runtime;
 
 use super::service::{Backend, ClientService};
 use super::sockets::AT_HOST;
 use super::{blocking, directory};
+use crate::engine::admin::backup::restore_node;
+use crate::engine::admin::offline::recover_node;
+use crate::engine::config::NodeConfig;
 use crate::engine::node::Ending;
 use crate::engine::protocol::calls::{Call, Operation};
 use crate::engine::protocol::entry::Member;
 use crate::server::{
     Capture, Host, Kind, MemberChange, Members, Opening, Operations, Part, PartStatus, Recovery,
-    Roster,
+    Roster, Tuning,
 };
 use crate::{
-    BackupError, BackupInfo, ClientError, Config, Reason, ShardCounts, StartError, Status,
-    StopError,
+    BackupError, BackupInfo, ClientError, Reason, ShardCounts, StartError, Status, StopError,
 };
 
 /// A running node, as its host owns it.
@@ -39,8 +42,19 @@ pub(crate) struct NodeOperations<B> {
 /// The last requests of a handle, before the host stops its node.
 pub(crate) type BeforeStop = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// Makes a cluster of one from a backup, as `crate::restore` does.
-pub type Restore = fn(&Config, &mut dyn Read) -> Result<BackupInfo, BackupError>;
+/// Makes a cluster of one from a backup, as `restore_node` does.
+pub type Restore = fn(&NodeConfig, &mut dyn Read) -> Result<BackupInfo, BackupError>;
+
+/// Starts a host for one part with Raft. It uses the caller's runtime, so that a request and its
+/// messages share a thread.
+#[doc(hidden)]
+pub async fn start_private<T, F: Future<Output = Result<T, StartError>>>(
+    config: crate::Config,
+    open: impl FnOnce(Host, &'static str) -> F,
+) -> Result<T, StartError> {
+    let runtime = current_runtime().map_err(StartError::Thread)?;
+    Host::start_private(config, Some(runtime), open).await
+}
 
 /// Does all that precedes the start of the server of a part, and returns its configuration. The
 /// offline functions accept that configuration too.
@@ -49,9 +63,9 @@ pub async fn open_part(
     host: &Host,
     name: &str,
     kind: &'static str,
-    tune: impl FnOnce(&mut Config),
-) -> Result<(Opening, Config), StartError> {
-    open_part_with(host, name, kind, tune, |config, backup| crate::restore(config, backup)).await
+    tune: impl FnOnce(&mut Tuning),
+) -> Result<(Opening, NodeConfig), StartError> {
+    open_part_with(host, name, kind, tune, |config, backup| restore_node(config, backup)).await
 }
 
 /// Like `open_part`, with another function for a backup that the host has left.
@@ -59,29 +73,27 @@ pub(crate) async fn open_part_with(
     host: &Host,
     name: &str,
     kind: &'static str,
-    tune: impl FnOnce(&mut Config),
+    tune: impl FnOnce(&mut Tuning),
     restore: Restore,
-) -> Result<(Opening, Config), StartError> {
-    let kind = Kind { name: kind, members: Members::Managed };
-    let opening = host.open_part(name, kind).await.map_err(StartError::Host)?;
-    let config = Config::of_part(opening.part(), tune)?;
+) -> Result<(Opening, NodeConfig), StartError> {
+    let kind = Kind::new(kind, Members::Managed);
+    let opening = host.open_part(name, kind).await?;
+    let config = NodeConfig::of_part(opening.part(), tune)?;
 
     let part = opening.part().clone();
     let own_config = config.clone();
     let repair = move || {
         finish_restore(&part, &own_config, restore)?;
         if part.recovery() == Some(Recovery::Survivor) {
-            crate::recover_alone(&own_config)?;
+            recover_node(&own_config)?;
         }
         Ok(())
     };
     blocking(config.runtime(), repair).await?;
 
-    // A sole initial member needs no connection to bootstrap, so a hold would not stop it. It is
-    // held only if other hosts have run the part, so it has lost its data, and must never bootstrap
-    // again.
-    let is_empty = config.hold_reason().is_some() && !opening.part().is_restore_unconfirmed();
-    if config.founders.len() == 1 && is_empty {
+    // A sole initial member needs no connection to bootstrap. If it has lost its data, it must
+    // never do so again.
+    if config.founders.len() == 1 && opening.part().has_lost_data() {
         let own_config = config.clone();
         blocking(config.runtime(), move || directory::write_rejoin(&own_config)).await?;
     }
@@ -89,7 +101,7 @@ pub(crate) async fn open_part_with(
 }
 
 /// Makes a cluster of one from the backup that a restore of the host has left, if any. Blocks.
-fn finish_restore(part: &Part, config: &Config, restore: Restore) -> Result<(), StartError> {
+fn finish_restore(part: &Part, config: &NodeConfig, restore: Restore) -> Result<(), StartError> {
     let imported = part
         .import_state(|backup| restore(config, backup).map(drop).map_err(std::io::Error::other));
     imported.map_err(|source| StartError::Folder { path: config.data.clone(), source })
@@ -97,7 +109,7 @@ fn finish_restore(part: &Part, config: &Config, restore: Restore) -> Result<(), 
 
 /// Tells a part when its hold has ended.
 pub(super) async fn report_release(backend: &impl Backend) {
-    let Some(part) = &backend.config().part else { return };
+    let part = backend.config().part();
     while part.wait_for_release().await.is_err() {
         part.runtime().sleep(POLL_INTERVAL).await;
     }
@@ -229,6 +241,10 @@ impl<B: Backend> Operations for NodeOperations<B> {
         })
     }
 
+    fn was_removed(&self) -> bool {
+        matches!(self.ending.peek(), Some(Err(StopError::Removed)))
+    }
+
     fn capture(&self) -> BoxFuture<'_, Result<Capture, String>> {
         Box::pin(async {
             let backup = self.backend.begin_backup().await.map_err(|error| error.to_string())?;
@@ -291,9 +307,6 @@ fn describe(status: Status, part: &mut PartStatus) {
     }
     part.warnings.extend(status.warnings);
     part.warnings.extend(status.snapshot_error.map(|why| format!("snapshots fail: {why}")));
-    if status.is_disk_full {
-        part.warnings.push("the disk is full".to_owned());
-    }
 }
 
 /// Polling keeps wakeups out of the path of each command.

@@ -13,13 +13,13 @@ use quorate_wal::Wal;
 use quorate_wal::data_dir::{DataDir, Upkeep};
 
 use super::blocking;
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::StartError;
 use crate::engine::node::dispatcher::Progress;
 use crate::engine::server::directory::{self, Consent};
 
 /// Opens a storage of the type `L`, which locks the directory. Also returns its log.
-pub(crate) type OpenLog<L> = fn(&Config) -> Result<(L, Wal), StartError>;
+pub(crate) type OpenLog<L> = fn(&NodeConfig) -> Result<(L, Wal), StartError>;
 
 /// The upkeep of an open directory, and what this start has done to the directory.
 pub(crate) struct Checked {
@@ -30,7 +30,7 @@ pub(crate) struct Checked {
 
 /// Opens the storage, and polls `sockets` while it asks the peers.
 pub(crate) async fn open_checked<L: Send + 'static>(
-    config: &Config,
+    config: &NodeConfig,
     tcp: &Tcp,
     sockets: impl Future<Output = ()> + Unpin,
     open_log: OpenLog<L>,
@@ -61,7 +61,7 @@ pub(crate) async fn open_checked<L: Send + 'static>(
 
 impl Checked {
     /// Lets the status and the health of the node show the problems of the directory.
-    pub(crate) fn publish(&self, config: &Config, progress: &Progress) {
+    pub(crate) fn publish(&self, config: &NodeConfig, progress: &Progress) {
         progress.start_warnings.get_or_init(|| Vec::from_iter(DataDir::path_warning(&config.data)));
         progress.run.get_or_init(|| Arc::clone(self.upkeep.run()));
 
@@ -72,7 +72,7 @@ impl Checked {
     }
 }
 
-fn open<L>(config: &Config, open_log: OpenLog<L>) -> Result<(L, Checked), StartError> {
+fn open<L>(config: &NodeConfig, open_log: OpenLog<L>) -> Result<(L, Checked), StartError> {
     directory::check_writable(config)?;
     let is_new = !directory::has_log(config)?;
     let (storage, log) = open_log(config)?;

@@ -69,9 +69,10 @@ impl<B: Backend> ClientService<'_, B> {
             Some(readiness) => readiness.err(),
             None => Some("the state is busy, or still catches up".to_owned()),
         };
-        let is_ready = failure.is_none();
 
         let status = runtime.within(STATUS_WITHIN, backend.status()).await.and_then(Result::ok);
+        let is_disk_full = status.as_ref().is_some_and(|status| status.is_disk_full);
+        let is_ready = failure.is_none() && !is_disk_full;
         let problem = status.as_ref().and_then(problem_in);
         let reason = problem.or_else(|| backend.progress().directory_problem()).or(failure);
         Health { is_live: true, is_ready, reason }
@@ -112,7 +113,8 @@ fn problem_in(status: &Status) -> Option<String> {
     let foreign = status.peer_problems.iter().find(is_foreign).map(ToString::to_string);
     let is_grave =
         |warning: &&String| warning.starts_with(COPY_WARNING) || warning.starts_with(STALL_WARNING);
-    foreign.or_else(|| status.warnings.iter().find(is_grave).cloned())
+    let unsaved = || status.snapshot_error.as_ref().map(|why| format!("snapshots fail: {why}"));
+    foreign.or_else(|| status.warnings.iter().find(is_grave).cloned()).or_else(unsaved)
 }
 
 fn response(reply: &Reply) -> rpc::Response {

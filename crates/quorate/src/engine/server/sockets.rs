@@ -1,4 +1,4 @@
-//! The connections with peers, and the ports for clients and for HTTP.
+//! The connections with peers and clients.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,67 +10,44 @@ use quorate_consensus::Membership;
 use quorate_core::NodeId;
 use quorate_transport::tcp::{self, Tcp};
 
-use super::ports::Ports;
-use crate::engine::config::addresses;
+use crate::engine::config::NodeConfig;
 use crate::engine::protocol::identity::Identity;
 use crate::engine::protocol::relay::{Contact, PROBES_IN_TIMEOUT};
-use crate::engine::server::closing;
 use crate::engine::server::gate::IdentityGate;
-use crate::engine::server::service::Backend;
-use crate::server::Security;
-use crate::{Config, StartError, Status};
+use crate::engine::server::service::{Backend, ClientPort};
+use crate::{StartError, Status};
 
 #[derive(Clone)]
 pub(crate) struct Sockets {
     pub(crate) tcp: Tcp,
-    pub(crate) ports: Ports,
-    pub(crate) security: Security,
+    pub(crate) clients: ClientPort,
     gate: Arc<IdentityGate>,
-    config: Arc<Config>,
-    warnings: Vec<String>,
+    config: Arc<NodeConfig>,
 }
 
 impl Sockets {
     /// Also returns the reports of the gate, and the future that runs the connections.
-    pub(crate) async fn open<B: Backend>(
-        config: &Config,
+    pub(crate) fn open<B: Backend>(
+        config: &NodeConfig,
         protocol: u64,
         backend: &Arc<OnceLock<Arc<B>>>,
     ) -> Result<(Self, mpsc::Receiver<Contact>, impl Future<Output = ()> + use<B>), StartError>
     {
-        let node = config.node;
-        let address = config.listen.as_ref().or_else(|| config.peers.get(&node));
-        let address = address.ok_or(StartError::NotAPeer { node })?.clone();
-        let security = config.load_security()?;
-        closing::wait_for_dropped_nodes(config.runtime()).await;
+        let failed = |source| StartError::Listen { address: "the host".to_owned(), source };
         let (gate, contacts) = IdentityGate::new(config);
         let gate = Arc::new(gate);
-        let (tcp, running) = listen(config, &address, protocol, Arc::clone(&gate), &security)
-            .await
-            .map_err(|source| StartError::Listen { address, source })?;
-        let ports = Ports::open(config, &security, backend).await?;
-        let warnings = addresses::warnings(config, tcp.local_address());
+        let (tcp, running) = listen(config, protocol, Arc::clone(&gate)).map_err(failed)?;
+        let clients = ClientPort::open(config, Arc::clone(backend)).map_err(failed)?;
 
-        let config = Arc::new(config.clone());
-        let sockets = Self { tcp, ports, security, gate, config, warnings };
-        for (node, address) in &sockets.config.peers {
+        let sockets = Self { tcp, clients, gate, config: Arc::new(config.clone()) };
+        for (node, address) in &config.peers {
             sockets.set_address(*node, address);
         }
         Ok((sockets, contacts, running))
     }
 
     pub(crate) fn set_address(&self, node: NodeId, address: &str) {
-        if let Some(part) = &self.config.part {
-            part.set_peer(&self.tcp, node, address);
-            return;
-        }
-        match self.config.peers.get(&node) {
-            // The cluster may have moved while this node was down.
-            Some(other) if other != address && !address.is_empty() => {
-                self.tcp.set_peer(node, format!("{address},{other}"));
-            }
-            _ => self.tcp.set_peer(node, address),
-        }
+        self.config.part().set_peer(&self.tcp, node, address);
     }
 
     pub(crate) fn set_identity(&self, identity: Identity) {
@@ -89,41 +66,39 @@ impl Sockets {
     }
 
     pub(crate) fn measure(&self, status: &mut Status) {
-        status.warnings.extend_from_slice(&self.warnings);
+        let part = self.config.part();
+        status.warnings.extend(part.host_warnings());
         let network = self.tcp.stats();
         status.bad_frames += network.bad_frames;
         status.dropped_frames = network.dropped;
         status.refused_connections = network.refused;
         status.accept_errors = network.accept_errors;
-        status.warnings.extend(self.security.warning());
+        status.warnings.extend(part.security().warning());
         status.warnings.extend(self.config.hold_reason());
-        status.certificate_expires_at = self.security.expires_at();
-        self.ports.measure(status);
+        status.certificate_expires_at = part.security().expires_at();
+        status.client_address = part.client_address();
+        status.http_address = part.http_address();
+        self.clients.measure(status);
     }
 }
 
-async fn listen(
-    config: &Config,
-    address: &str,
+fn listen(
+    config: &NodeConfig,
     protocol: u64,
     gate: Arc<IdentityGate>,
-    security: &Security,
 ) -> io::Result<(Tcp, impl Future<Output = ()> + Send + use<>)> {
-    let (runtime, listen) = match &config.part {
-        Some(part) => (part.peer_runtime(), AT_HOST),
-        None => (config.runtime().clone(), config.runtime().resolve(address).await?),
-    };
+    let runtime = config.part().peer_runtime();
 
     // The generation must rise with every start.
     let generation = runtime.wall_millis() << 16;
-    let mut settings = tcp::Config::new(config.node, listen, BTreeMap::new(), generation);
+    let mut settings = tcp::Config::new(config.node, AT_HOST, BTreeMap::new(), generation);
     settings.cluster = protocol;
     // An initial member that has lost its data listens for an election timeout before it bootstraps
     // a cluster.
     let redial = config.election_timeout.start / PROBES_IN_TIMEOUT;
     settings.max_backoff = settings.max_backoff.min(redial);
     settings.min_backoff = settings.min_backoff.min(redial / 4);
-    let settings = security.secure(settings);
+    let settings = config.part().security().secure(settings);
     tcp::gated(runtime, settings, gate).map_err(|error| error.source)
 }
 

@@ -14,6 +14,7 @@ use crate::engine::state::machine::StateMachine;
 use crate::engine::state::machine::erased::{self, AnyMachine, AnyState};
 use crate::engine::state::replicated::{Encoding, Replicated, Unreadable};
 use crate::engine::state::work::{Report, Work};
+use crate::engine::values::encode_snapshot;
 
 /// Makes a state durable, and copies it. Runs on the thread of the state, between two entries.
 pub(crate) trait Keeper: Send {
@@ -32,6 +33,10 @@ pub(crate) trait Keeper: Send {
     ) -> Result<(), Unreadable>;
 
     fn fingerprint(&self, state: &dyn AnyState) -> Job<Option<u64>>;
+
+    /// Returns work that encodes the state without saving it, and returns the size. Returns `None`
+    /// if every state can be saved.
+    fn try_saving(&self, state: &dyn AnyState) -> Option<Job<Result<usize, String>>>;
 
     fn backup(&self, current: &Current, encoding: Encoding) -> EncodeJob<Content>;
 
@@ -110,6 +115,11 @@ impl<S: StateMachine> Keeper for InMemory<S> {
         Box::new(move || codec::state_fingerprint(&state))
     }
 
+    fn try_saving(&self, state: &dyn AnyState) -> Option<Job<Result<usize, String>>> {
+        let state = state.get::<S>().clone();
+        Some(Box::new(move || encode_snapshot(state).map(|snapshot| snapshot.len())))
+    }
+
     fn backup(&self, current: &Current, encoding: Encoding) -> EncodeJob<Content> {
         let encode = encoder::<S>(current, encoding);
         Box::new(move |spool| encode(spool).map(Content::spooled))
@@ -127,8 +137,7 @@ impl<S: StateMachine> Keeper for InMemory<S> {
 }
 
 fn encoder<S: StateMachine>(current: &Current, encoding: Encoding) -> EncodeJob<Spool> {
-    let replicated = current.replicated.duplicate::<S>();
-    Box::new(move |spool| {
-        replicated.encode::<S>(encoding, spool).map_err(|error| error.to_string())
-    })
+    let Encoding { label, form } = encoding;
+    let image = current.replicated.image::<S>(label);
+    Box::new(move |spool| image.encode(form, spool).map_err(|error| error.to_string()))
 }

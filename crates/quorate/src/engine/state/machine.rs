@@ -25,7 +25,7 @@ pub use keyed::KeyError;
 /// command and snapshot before it stores them. A command that fails this check is refused as
 /// [`Unreadable`](crate::WriteError::Unreadable), and
 /// [`Status::command_error`](crate::Status::command_error) names the field. A snapshot that fails
-/// it never replaces the log.
+/// it never replaces the log, and the [health](crate::Node::health) of the node says so.
 ///
 /// A command may be nested 1,024 levels deep, or less in a debug build, and a state 16,384 levels.
 /// Serde cannot read `u128` inside `tag`, `untagged` or `flatten`, and drops the scope of an IPv6
@@ -128,6 +128,18 @@ pub trait StateMachine: Clone + Default + Serialize + DeserializeOwned + Send + 
     #[doc(hidden)]
     fn draw_random_ids(command: &mut Self::Command, random: impl FnMut() -> u64) {
         _ = (command, random);
+    }
+
+    /// Whether [`after_time_change`](Self::after_time_change) must precede the first command of a
+    /// new cluster. For `coordination`, and not part of the API.
+    #[doc(hidden)]
+    const NEEDS_START_TIME: bool = false;
+
+    /// Receives the replicated time, which never goes back. The rules of `apply` hold. For
+    /// `coordination`, and not part of the API.
+    #[doc(hidden)]
+    fn after_time_change(&mut self, time: SystemTime) {
+        _ = time;
     }
 
     /// Reads a command that serde cannot read, or of which it would ignore a part. The node stops

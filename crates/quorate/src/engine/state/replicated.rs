@@ -1,8 +1,8 @@
-//! The state that all nodes share: that of the user, the answers to recent requests, and the
-//! members of the cluster.
+//! The state that all nodes share: that of the user, the clock, the idempotency keys, the answers
+//! to recent requests, and the members of the cluster.
 //!
 //! ```text
-//! snapshot   header | requests | state
+//! snapshot   header | tables | state
 //! ```
 //!
 //! A snapshot without a header is from a program that did not use this crate:
@@ -14,22 +14,28 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
 use quorate_consensus::Index;
-use quorate_core::{DecodeError, NodeId, Wire as _};
+use quorate_core::{DecodeError, NodeId, Wall, Wire as _};
 use thiserror::Error;
 
 use crate::codec::{self, EncodeError, Form, Spool};
+use crate::engine::error::WriteError;
 use crate::engine::protocol::batch::{Batch, BatchAnswers};
 use crate::engine::protocol::entry::{Entry, Member};
 use crate::engine::protocol::header::{Header, Label};
 use crate::engine::protocol::identity::Identity;
+use crate::engine::protocol::keys::{Claim, KeyTable, StoredKeys, Verdict};
 use crate::engine::protocol::requests::{Key, Known, Request, Requests};
 use crate::engine::state::disk::MARKER_TAG;
 use crate::engine::state::follow::{Followers, StoredCommand};
 use crate::engine::state::machine::StateMachine;
 use crate::engine::state::machine::erased::{self, AnyAnswer, AnyState};
+use crate::engine::state::tables::Tables;
 
 pub(crate) struct Replicated {
     pub(crate) state: Box<dyn AnyState>,
+    /// The replicated clock: the greatest stamp so far.
+    time: Wall,
+    keys: KeyTable,
     requests: Requests,
     /// The nodes that were added or removed since the cluster was bootstrapped.
     pub(crate) members: BTreeMap<NodeId, Member>,
@@ -58,6 +64,15 @@ pub(crate) enum Outcome {
     /// The request was applied before, and its answer is gone. Or it came so late that the table no
     /// longer shows whether it was applied.
     Unknown,
+    /// The table of idempotency keys has kept the command from being applied.
+    Refused(WriteError),
+}
+
+/// A clone of a state in memory, which another thread encodes.
+pub(crate) struct Image<S> {
+    header: Header,
+    tables: Tables,
+    state: S,
 }
 
 /// How to encode a snapshot.
@@ -91,20 +106,19 @@ impl Replicated {
     pub(crate) fn new(state: Box<dyn AnyState>) -> Self {
         Self {
             state,
+            time: Wall::default(),
+            keys: KeyTable::default(),
             requests: Requests::default(),
             members: BTreeMap::new(),
             skipped: Index::ZERO,
         }
     }
 
-    pub(crate) fn from_parts(
-        state: Box<dyn AnyState>,
-        header: Header,
-        mut requests: Requests,
-    ) -> Self {
+    pub(crate) fn from_parts(state: Box<dyn AnyState>, header: Header, tables: Tables) -> Self {
         let Header { members, max_clients, .. } = header;
+        let Tables { time, keys, mut requests } = tables;
         requests.max_clients = max_clients;
-        Self { state, requests, members, skipped: Index::ZERO }
+        Self { time, keys: keys.into(), requests, members, ..Self::new(state) }
     }
 
     /// Applies the data of the entry `index`, and shows its commands to the `followers`.
@@ -118,6 +132,16 @@ impl Replicated {
             Entry::Write(key, command) => {
                 let outcome = self.apply_once(index, key, command, followers)?;
                 Ok(Effect::Answer(key.request, outcome))
+            }
+            Entry::KeyedWrite { key, claim, command } => {
+                let outcome = self.apply_keyed(index, key, claim, &command, followers)?;
+                Ok(Effect::Answer(key.request, outcome))
+            }
+            Entry::Clock(stamp) => {
+                self.time = self.time.max(stamp.time);
+                self.keys.date(stamp.after, self.time);
+                self.state.note_time(self.time.into());
+                Ok(Effect::None)
             }
             Entry::Batch(key, batch) => {
                 Ok(Effect::Answers(key.request, self.apply_batch(index, &batch, followers)?))
@@ -135,15 +159,10 @@ impl Replicated {
                 Ok(Effect::Member(key.request, member))
             }
             Entry::MaxClients(key, count) => {
-                match self.requests.look_up(key) {
-                    Known::New => {
-                        self.requests.store(key, None);
-                        self.requests.max_clients = count.get();
-                    }
-                    Known::Applied(_) => {}
-                    Known::TooOld => return Ok(Effect::Answer(key.request, Outcome::Unknown)),
-                }
-                Ok(Effect::Set(key.request))
+                Ok(self.set_once(key, |this| this.requests.max_clients = count.get()))
+            }
+            Entry::KeyLimits(key, limits) => {
+                Ok(self.set_once(key, |this| this.keys.set_limits(limits)))
             }
             // Release 0.1 has raised the version of the cluster with this entry.
             Entry::Version2(_) => Ok(Effect::None),
@@ -175,6 +194,13 @@ impl Replicated {
         self.skipped = index;
         let key = match Entry::decode(&mut data) {
             Ok(Entry::Write(key, _)) => key,
+            Ok(Entry::KeyedWrite { key, claim, .. }) => {
+                // A repeat must not stop the nodes again.
+                if self.admit(index, claim) == Verdict::New {
+                    self.keys.insert(claim, None, index);
+                }
+                key
+            }
             Ok(Entry::Batch(key, batch)) => {
                 self.skip_batch(index, &batch);
                 return Effect::Answer(key.request, Outcome::Unknown);
@@ -206,10 +232,7 @@ impl Replicated {
                 Effect::Member(request, member)
             }
             // A remote client repeats its batch, and then gets the stored answers.
-            _ => Effect::Answer(
-                request,
-                self.answer(request).map_or(Outcome::Unknown, Outcome::Answer),
-            ),
+            _ => Effect::Answer(request, self.stored_outcome(self.requests.answer(request))),
         }
     }
 
@@ -217,14 +240,14 @@ impl Replicated {
         Header { label, members: self.members.clone(), max_clients: self.requests.max_clients }
     }
 
-    /// Appends the header and the requests.
-    pub(crate) fn encode_tables(&self, label: Label, out: &mut BytesMut) {
-        self.header(label).encode(out);
-        self.requests.encode(out);
+    pub(crate) const fn keys(&self) -> &StoredKeys {
+        self.keys.stored()
     }
 
-    fn with_state(&self, state: Box<dyn AnyState>) -> Self {
-        Self { state, requests: self.requests.clone(), members: self.members.clone(), ..*self }
+    /// Appends the header and the tables, with `keys` in the place of the idempotency keys.
+    pub(crate) fn encode_tables(&self, label: Label, keys: &StoredKeys, out: &mut BytesMut) {
+        self.header(label).encode(out);
+        Tables::encode(self.time, keys, &self.requests, out);
     }
 
     fn apply_once(
@@ -241,13 +264,61 @@ impl Replicated {
                 self.requests.store(key, stored);
                 Ok(Outcome::Answer(answer))
             }
-            // An older binary may have stored the answer in another form.
-            Known::Applied(Some(answer)) => {
-                let answer = self.state.machine().decode_answer(&answer);
-                Ok(answer.map_or(Outcome::Unknown, Outcome::Answer))
-            }
-            Known::Applied(None) | Known::TooOld => Ok(Outcome::Unknown),
+            Known::Applied(answer) => Ok(self.stored_outcome(answer.as_ref())),
+            Known::TooOld => Ok(Outcome::Unknown),
         }
+    }
+
+    fn apply_keyed(
+        &mut self,
+        index: Index,
+        key: Key,
+        claim: Claim,
+        command: &Bytes,
+        followers: &mut Followers,
+    ) -> Result<Outcome, Unreadable> {
+        match self.requests.look_up(key) {
+            Known::New => {}
+            // The first copy of this attempt has decided, also if it was refused.
+            Known::Applied(answer) => return Ok(self.stored_outcome(answer.as_ref())),
+            Known::TooOld => return Ok(Outcome::Unknown),
+        }
+
+        let (outcome, stored) = match self.admit(index, claim) {
+            Verdict::New => {
+                let (answer, stored) = self.apply_command(index, command, followers)?;
+                self.keys.insert(claim, stored.as_deref(), index);
+                (Outcome::Answer(answer), stored)
+            }
+            Verdict::Repeat(stored) => (self.stored_outcome(stored.as_ref()), stored),
+            Verdict::Refused(error) => (Outcome::Refused(error), None),
+        };
+        self.requests.store(key, stored);
+        Ok(outcome)
+    }
+
+    fn admit(&mut self, index: Index, claim: Claim) -> Verdict {
+        self.requests.move_clients(&mut self.keys, index);
+        self.keys.admit(claim, self.time)
+    }
+
+    /// Returns the outcome of a repeat. An older binary may have stored the answer in another form.
+    fn stored_outcome(&self, stored: Option<&Bytes>) -> Outcome {
+        let answer = stored.and_then(|stored| self.state.machine().decode_answer(stored));
+        answer.map_or(Outcome::Unknown, Outcome::Answer)
+    }
+
+    /// Changes a setting, unless the request is a repeat, which must not undo a later change.
+    fn set_once(&mut self, key: Key, set: impl FnOnce(&mut Self)) -> Effect {
+        match self.requests.look_up(key) {
+            Known::New => {
+                self.requests.store(key, None);
+                set(self);
+            }
+            Known::Applied(_) => {}
+            Known::TooOld => return Effect::Answer(key.request, Outcome::Unknown),
+        }
+        Effect::Set(key.request)
     }
 
     fn apply_batch(
@@ -306,49 +377,60 @@ impl Replicated {
         Self::new(erased::state::<S>(state))
     }
 
-    pub(crate) fn duplicate<S: StateMachine>(&self) -> Self {
-        self.with_state(erased::state::<S>(self.state.get::<S>().clone()))
-    }
-
-    /// Encodes a snapshot into the empty spool `out`, and checks that the state round-trips.
-    pub(crate) fn encode<S: StateMachine>(
-        self,
-        encoding: Encoding,
-        mut out: Spool,
-    ) -> Result<Spool, EncodeError> {
-        let Encoding { label, form } = encoding;
-        let mut tables = BytesMut::new();
-        self.encode_tables(label, &mut tables);
-        out.push(&tables);
-        drop(tables);
-        drop(self.requests);
-        let state: S = erased::downcast(self.state.into_value());
-        codec::encode_state(state, form, out)
+    pub(crate) fn image<S: StateMachine>(&self, label: Label) -> Image<S> {
+        let keys = self.keys().clone();
+        let tables = Tables { time: self.time, keys, requests: self.requests.clone() };
+        Image { header: self.header(label), tables, state: self.state.get::<S>().clone() }
     }
 
     /// Decodes a snapshot.
     pub(crate) fn decode<S: StateMachine>(snapshot: impl Into<Spool>) -> Result<Self, Unreadable> {
         let snapshot = snapshot.into();
         let (tables, state_offset) = decode_start(&snapshot, decode_tables)?;
-        let Some((header, requests)) = tables else {
+        let Some((header, tables)) = tables else {
             let bytes = snapshot.read_at(0, usize::MAX)?;
             drop(snapshot);
             return S::migrate_state(&bytes).map(Self::in_memory).ok_or(Unreadable::Foreign);
         };
         let state = codec::decode_spooled_state(snapshot, state_offset, S::migrate_state)?;
-        Ok(Self::from_parts(erased::state::<S>(state), header, requests))
+        Ok(Self::from_parts(erased::state::<S>(state), header, tables))
     }
 
     /// Encodes a snapshot in the first form that round-trips. For tests.
     pub(crate) fn encode_in_any_form<S: StateMachine>(&self) -> Result<Bytes, EncodeError> {
         let label = Label::of(Identity::draw(1, None));
-        let mut encoding = Encoding { label, form: Form::default() };
+        let mut form = Form::default();
         loop {
-            match self.duplicate::<S>().encode::<S>(encoding.clone(), Spool::default()) {
+            match self.image::<S>(label.clone()).encode(form, Spool::default()) {
                 Ok(spool) => return Ok(spool.read_at(0, usize::MAX).expect("it has no file")),
-                Err(error) => encoding.form = encoding.form.next().ok_or(error)?,
+                Err(error) => form = form.next().ok_or(error)?,
             }
         }
+    }
+}
+
+impl Effect {
+    /// Returns the number of writes in the entry.
+    pub(crate) const fn commands(&self) -> usize {
+        match self {
+            Self::Answer(..) => 1,
+            Self::Answers(_, answers) => answers.writes(),
+            Self::None | Self::Member(..) | Self::Set(_) | Self::Restored => 0,
+        }
+    }
+}
+
+impl<S: StateMachine> Image<S> {
+    /// Encodes a snapshot into the empty spool `out`, and checks that the state round-trips.
+    pub(crate) fn encode(self, form: Form, mut out: Spool) -> Result<Spool, EncodeError> {
+        let Self { header, tables: Tables { time, keys, requests }, state } = self;
+        let mut start = BytesMut::new();
+        header.encode(&mut start);
+        Tables::encode(time, &keys, &requests, &mut start);
+        out.push(&start);
+        // Encoding the state may take long, and much memory.
+        drop((start, keys, requests));
+        codec::encode_state(state, form, out)
     }
 }
 
@@ -372,13 +454,55 @@ pub(crate) fn decode_start<T>(
 }
 
 /// Returns `None` if the snapshot has no header.
-fn decode_tables(bytes: &mut Bytes) -> Result<Option<(Header, Requests)>, Unreadable> {
+fn decode_tables(bytes: &mut Bytes) -> Result<Option<(Header, Tables)>, Unreadable> {
     let Some(header) = Header::decode(bytes)? else { return Ok(None) };
     if bytes.starts_with(MARKER_TAG) {
         return Err(Unreadable::OnDisk);
     }
-    Ok(Some((header, Requests::decode(bytes)?)))
+    Ok(Some((header, Tables::decode(bytes)?)))
 }
 
 /// Enough for a usual header.
 const FIRST_READ_BYTES: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::protocol::keys::KeyLimits;
+    use crate::engine::protocol::requests::Group;
+
+    #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
+    struct Count(u64);
+
+    impl StateMachine for Count {
+        type Command = ();
+        type Answer = ();
+
+        fn apply(&mut self, (): ()) {
+            self.0 += 1;
+        }
+    }
+
+    #[test]
+    fn the_copy_of_a_refused_attempt_is_not_applied_when_there_is_room() {
+        let key =
+            |number| Key { request: Request { group: Group::Node, sender: 1, number }, oldest: 1 };
+        let room =
+            |number, bytes| Entry::KeyLimits(key(number), KeyLimits::new(Duration::MAX, bytes));
+        let attempt = |number| Entry::KeyedWrite {
+            key: key(number),
+            claim: Claim { client: 7, number: 0, fingerprint: None },
+            command: codec::encode(&()).unwrap(),
+        };
+
+        let mut replicated = Replicated::in_memory(Count(0));
+        let steps =
+            [(room(1, 0), 0), (attempt(2), 0), (room(3, 1), 0), (attempt(2), 0), (attempt(4), 1)];
+        for (index, (entry, count)) in (1..).zip(steps) {
+            let mut data = BytesMut::new();
+            entry.encode(&mut data);
+            replicated.apply(Index(index), data.freeze(), &mut Followers::new()).unwrap();
+            assert_eq!(replicated.state.get::<Count>().0, count, "after entry {index}");
+        }
+    }
+}

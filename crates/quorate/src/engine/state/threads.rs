@@ -8,6 +8,7 @@ use std::sync::{Arc, mpsc};
 use std::{io, thread};
 
 use quorate_consensus::{Entry, Index};
+use quorate_core::system;
 use quorate_transport::Handle;
 
 use crate::codec::STACK_BYTES;
@@ -139,6 +140,7 @@ impl Threads {
 }
 
 /// Runs the state, until the node has ended.
+#[expect(clippy::disallowed_methods, reason = "no simulation has threads")]
 fn serve(
     state: Kept,
     tasks: &mpsc::Receiver<Vec<Task>>,
@@ -147,6 +149,7 @@ fn serve(
     node: &NodeHandle,
 ) -> Result<(), StopError> {
     let mut state = State::new(state, Arc::clone(progress));
+    state.clock = system::now;
     for task in tasks.iter().flatten() {
         let bytes = bytes_of(&task);
         for work in state.run(task)? {

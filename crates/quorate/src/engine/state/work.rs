@@ -15,7 +15,7 @@ use crate::engine::error::WriteError;
 use crate::engine::node::dispatcher::Progress;
 use crate::engine::protocol::entry::Member;
 use crate::engine::protocol::relay::{
-    ChangeRequest, PieceRequest, Relay, StoreReport, TrialResult, Unwritten,
+    ChangeRequest, Effort, PieceRequest, Relay, StoreReport, TrialResult, Unwritten,
 };
 use crate::engine::protocol::requests::Request;
 use crate::engine::state::keeper::{EncodeJob, Job};
@@ -32,6 +32,9 @@ pub(crate) enum Work {
     Refill { rest: Unwritten, min_bytes: usize },
     /// Prepares a clone of the state for the caller of a backup.
     Backup { encode: EncodeJob<Content>, caller: oneshot::Sender<Result<Content, String>> },
+    /// Encodes a clone of the state at this entry for a check of the health. Dropping `done` wakes
+    /// that check.
+    TrySaving { at: Index, encode: Job<Result<usize, String>>, done: oneshot::Sender<()> },
     /// Computes the fingerprint of a clone of the state at this entry.
     Check { at: Index, compute: Job<Option<u64>> },
     /// Reads a chunk of a copy that has begun.
@@ -48,7 +51,7 @@ pub(crate) enum Report {
     Nothing,
     /// The answers to the writes of one delivery. Callers that are woken together, on the thread of
     /// the driver, write their next commands together too, and share a sync.
-    Answers(Answers),
+    Answers(Answers, Effort),
     /// The requests of this node that a snapshot contains.
     Answered(Vec<Request>),
     /// The desired members, and the request that waits for one of them.
@@ -87,12 +90,18 @@ impl Work {
                 if let Ok(snapshot) = &encoded {
                     meter.time(Timed::Snapshot, stopwatch);
                     meter.note_snapshot(snapshot.bytes());
+                    progress.saveable.note_snapshot(snapshot.bytes());
                 }
                 Report::Snapshot { at, encoded }
             }
             Self::Refill { rest, min_bytes } => Report::Refilled(rest.refill(min_bytes)),
             Self::Backup { encode, caller } => {
                 _ = caller.send(attempt(|| encode(progress.new_spool())));
+                Report::Nothing
+            }
+            Self::TrySaving { at, encode, done } => {
+                progress.saveable.finish(at, attempt(encode));
+                drop(done);
                 Report::Nothing
             }
             Self::Check { at, compute } => {
@@ -115,7 +124,7 @@ impl Work {
             Self::Snapshot { at, .. } => {
                 Some(Report::Snapshot { at: *at, encoded: Err(reason.to_owned()) })
             }
-            Self::Backup { .. } => Some(Report::Nothing),
+            Self::Backup { .. } | Self::TrySaving { .. } => Some(Report::Nothing),
             Self::Check { at, .. } => Some(Report::Fingerprint { at: *at, fingerprint: None }),
             Self::Done(_)
             | Self::Refill { .. }
@@ -130,8 +139,11 @@ impl Report {
     pub(crate) fn pass_to(self, relay: &mut Relay, now: Instant) {
         match self {
             Self::Nothing => {}
-            // Dropping a reply sends its answer.
-            Self::Answers(answers) => drop(answers),
+            Self::Answers(answers, effort) => {
+                relay.handle_effort(effort);
+                // Dropping a reply sends its answer.
+                drop(answers);
+            }
             Self::Answered(requests) => relay.handle_answered(requests),
             Self::Members { desired, change } => relay.handle_desired_members(now, desired, change),
             Self::Confirmed(read) => relay.handle_confirmed(now, read),

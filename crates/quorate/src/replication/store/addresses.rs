@@ -6,11 +6,10 @@ use std::io;
 use bytes::{Buf as _, BufMut as _};
 use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
 use quorate_replication::leaderless::Layout;
-use quorate_wal::data_dir::DataDir;
+use quorate_wal::data_dir::{DataDir, Place};
 use twox_hash::XxHash3_64;
 
 use crate::replication::roster::take_id_after;
-use crate::running::Config;
 
 /// Empty in a store that has never changed.
 ///
@@ -37,12 +36,8 @@ impl Addresses {
     }
 
     /// Returns `None` if the file is missing or corrupt. It is written again after the replay.
-    pub(super) fn load(config: &Config) -> Option<Self> {
-        if config.part.is_some() {
-            return None;
-        }
-
-        let file = DataDir::find(config.place()).ok()??.read(FILE).ok()??;
+    pub(super) fn load(place: &Place) -> Option<Self> {
+        let file = DataDir::find(place).ok()??.read(FILE).ok()??;
         let (content, checksum) = file.split_last_chunk()?;
         if XxHash3_64::oneshot(content) != u64::from_le_bytes(*checksum) {
             return None;
@@ -50,11 +45,11 @@ impl Addresses {
         Self::decode(&mut Bytes::copy_from_slice(content)).ok()
     }
 
-    pub(super) fn save(&self, config: &Config) -> io::Result<()> {
+    pub(super) fn save(&self, place: &Place) -> io::Result<()> {
         let mut file = BytesMut::new();
         self.encode(&mut file);
         XxHash3_64::oneshot(&file).encode(&mut file);
-        DataDir::find(config.place())?.ok_or(io::ErrorKind::NotFound)?.replace(FILE, &file)
+        DataDir::find(place)?.ok_or(io::ErrorKind::NotFound)?.replace(FILE, &file)
     }
 
     /// Attaches the addresses to `next`, the successor of `former`, and notes who has left.
@@ -134,12 +129,13 @@ mod tests {
     #[test]
     fn the_file_keeps_its_format() {
         let data = tempfile::tempdir().expect("there is a temporary directory");
-        let config = Config::new(NodeId(2), data.path(), [(NodeId(2), "b:7")]);
-        let addresses = Addresses { members: config.peers.clone(), removed: [NodeId(1)].into() };
-        addresses.save(&config).expect("the directory exists");
+        let place = Place::from(data.path());
+        let members = [(NodeId(2), "b:7".to_owned())].into();
+        let addresses = Addresses { members, removed: [NodeId(1)].into() };
+        addresses.save(&place).expect("the directory exists");
 
         let file = std::fs::read(data.path().join("MEMBERS")).expect("it was saved");
         assert_eq!(file, b"\x01\x01\x02\x03b:7\x01\x01\xfa\x8b\x2c\x5a\xe4\x63\x4d\x0b");
-        assert_eq!(Addresses::load(&config), Some(addresses));
+        assert_eq!(Addresses::load(&place), Some(addresses));
     }
 }

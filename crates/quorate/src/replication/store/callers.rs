@@ -57,12 +57,9 @@ impl Callers {
     pub(super) fn call(&mut self, core: &mut Store, call: Call) {
         self.check_directory(core);
 
-        // Refuse writes if the log is impaired, for example because its files were deleted. Such a
-        // write would never become durable, and would block the reads that could rescue its key.
         let is_write = !matches!(call.operation, Operation::Get | Operation::Scan(_));
-        let environment = &self.environment;
-        if is_write && environment.impairment().is_some() && environment.rollback().is_none() {
-            return call.caller.answer(Ok(Err(Refused::DiskFull.into())));
+        if is_write && let Err(refused) = self.check_writable() {
+            return call.caller.answer(Ok(Err(refused.into())));
         }
 
         let now = call.called_at;
@@ -93,6 +90,23 @@ impl Callers {
             )
         });
         self.environment.set_warning("set aside", warning);
+    }
+
+    fn check_writable(&self) -> Result<(), Refused> {
+        let environment = &self.environment;
+        if environment.rollback().is_some() {
+            // The core knows whether it is outdated, or is being rebuilt.
+            return Ok(());
+        }
+        if environment.missing_resource().is_some() {
+            return Err(Refused::NoLogFile);
+        }
+        // A write to a deleted log would never become durable, and would block the reads that could
+        // rescue its key.
+        if environment.impairment().is_some() {
+            return Err(Refused::DiskFull);
+        }
+        environment.check_original().map_err(|_| Refused::MayBeClone)
     }
 
     fn begin_queued(&mut self, core: &mut Store, now: Instant) {

@@ -15,17 +15,15 @@ impl Store {
     /// members run. Requests continue meanwhile, and need their copies among both the present and
     /// the future members.
     ///
-    /// Start the node on an empty directory, with all members and itself as its peers, and with
-    /// the founders of the store as its
-    /// [`replicas`](quorate_replication::leaderless::Config::replicas). The members store its
-    /// address, so they need no restart.
+    /// Start the node on an empty directory, with all members and itself as its peers. The members
+    /// store its address, so they need no restart.
     ///
     /// Start a member that has lost its directory in the same way. **A sole founder that lists only
     /// itself would begin a second store**, so its status warns until it has the new settings.
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] for a part of a host, an address or a removed id that cannot be
+    /// [`RequestError::Refused`] for an address or a removed id that cannot be
     /// used, a node of another store, or a 65th member. The same unless the node answers at
     /// `address`, all members answer, and other changes have finished. Nothing has changed then.
     ///
@@ -44,10 +42,7 @@ impl Store {
     ///
     /// async fn replace(member: &Store) -> Result<Store, Box<dyn std::error::Error>> {
     ///     let peers = [1, 2, 3, 4].map(|n| (NodeId(n), format!("127.0.0.1:710{n}")));
-    ///     let fourth = Store::start_with(Config::new(NodeId(4), "store/4", peers), |settings| {
-    ///         settings.replicas = [1, 2, 3].map(NodeId).into();
-    ///     })
-    ///     .await?;
+    ///     let fourth = Store::start(Config::new(NodeId(4), "store/4", peers)).await?;
     ///
     ///     member.add_member(NodeId(4), "127.0.0.1:7104").await?;
     ///     member.remove_member(NodeId(3)).await?;
@@ -59,7 +54,7 @@ impl Store {
         node: NodeId,
         address: impl ToString,
     ) -> Result<(), RequestError> {
-        let change = Change::add(node, address.to_string())?;
+        let change = Change::add(self.running.environment().part(), node, address.to_string())?;
         self.change(Goal { change, is_expulsion: false }).await
     }
 
@@ -71,7 +66,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] for a part of a host, and for this node or an unknown one. The
+    /// [`RequestError::Refused`] for this node or an unknown one. The
     /// same unless all members answer, and other changes have finished. `Unknown` as for
     /// [`add_member`](Self::add_member): repeat the call.
     #[doc(alias = "decommission")]
@@ -87,7 +82,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] for a part of a host, and for an unknown node or one that answers.
+    /// [`RequestError::Refused`] for an unknown node or one that answers.
     /// The same unless a majority answers, so one of two members cannot be expelled: start a node
     /// with its id on an empty directory instead.
     ///
@@ -105,7 +100,7 @@ impl Store {
     }
 
     async fn change(&self, goal: Goal) -> Result<(), RequestError> {
-        change::run_detached(&self.running, &self.changing, |running| {
+        change::run_detached(&self.running, &self.changing, goal.change.clone(), |running| {
             let store = Self { running, ..self.clone() };
             async move {
                 let mut has_begun = false;

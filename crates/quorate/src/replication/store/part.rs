@@ -1,17 +1,18 @@
 //! Runs a leaderless store as a *part* of a `Host`, where it shares a port, a directory and a
 //! status with other services.
 
+use futures::future::BoxFuture;
 use quorate_replication::leaderless::{self, Condition, Refused};
 use quorate_transport::directory::StartError;
 
-use super::start::{launch, settings};
+use super::start::launch;
 use super::{Callers, Store, visible_status};
-use crate::running::{Config, Family};
-use crate::server::{Host, Kind, Members, PartStatus, Value, gauge};
+use crate::running::{CoreConfig, Family};
+use crate::server::{Host, Kind, MemberChange, Members, PartStatus, Value, gauge};
 
 impl Store {
-    /// Starts a replica as the part `name` of `host`. The members are fixed at the bootstrap, so a
-    /// new machine takes the id of the one that it replaces. The part is ready while it is
+    /// Starts a replica as the part `name` of `host`. [`Host::add`] and [`Host::remove`] change
+    /// its members too. The part is ready while it is
     /// complete, and reaches a majority.
     ///
     /// The part's table in the host settings accepts `request_timeout`, `exchange_interval`,
@@ -35,11 +36,25 @@ impl Store {
         name: &str,
         tune: impl FnOnce(&mut leaderless::Config),
     ) -> Result<Self, StartError> {
-        let opening = host.open_part(name, Kind { name: "store", members: Members::Fixed }).await?;
-        let mut table = opening.part().settings();
-        let config = Config::of_part(opening.part(), &mut table)?;
+        let hosts = host.hosts();
+        let mut settings = leaderless::Config::new(host.node(), hosts.iter().copied());
+        tune(&mut settings);
+        if settings.id != host.node() {
+            let reason = "keep `id`, which follows from `node`".to_owned();
+            return Err(StartError::Invalid { key: "replicas", reason });
+        }
 
-        let mut settings = settings(&config, tune)?;
+        let founders = Some(settings.replicas.clone()).filter(|replicas| *replicas != hosts);
+        let kind = Kind { names_founders: true, ..Kind::new("store", Members::Managed) };
+        let opening = host.open_part_of(name, kind, founders).await?;
+        let mut table = opening.part().settings();
+        let config = CoreConfig::of_part(opening.part(), &mut table)?;
+
+        // Other peers than the founders show that the store has changed. Founders that have all
+        // lost their disks must not begin a second store then.
+        settings.replicas.clone_from(opening.part().members());
+        settings.is_joining |= !settings.replicas.iter().eq(config.peers.keys());
+
         table.set("request_timeout", &mut settings.request_timeout, Value::duration)?;
         table.set("exchange_interval", &mut settings.exchange_interval, Value::duration)?;
         table.set("tombstone_age", &mut settings.tombstone_age, Value::duration)?;
@@ -52,12 +67,13 @@ impl Store {
         table.check_rest()?;
 
         let store = launch(config, settings).await?;
-        Ok(Self { running: store.running.attach(opening, StorePart).await?, ..store })
+        let family = StorePart(store.clone());
+        Ok(Self { running: store.running.attach(opening, family).await?, ..store })
     }
 }
 
 /// Supplies the store's readiness and metrics to the host.
-struct StorePart;
+struct StorePart(Store);
 
 impl Family<leaderless::Store, Callers> for StorePart {
     fn describe(core: &mut leaderless::Store, _: &mut Callers, status: &mut PartStatus) {
@@ -80,5 +96,20 @@ impl Family<leaderless::Store, Callers> for StorePart {
             gauge("store_hints", "Writes that wait for another replica", store.hints as u64),
         ]
         .concat()
+    }
+
+    fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        let Self(store) = self;
+        Box::pin(async move {
+            let changed = match change {
+                // The hosts store a new address themselves.
+                MemberChange::Add { node, .. } if store.members().contains(&node) => Ok(()),
+                MemberChange::Add { node, address } => store.add_member(node, address).await,
+                MemberChange::Remove { node, .. } if !store.members().contains(&node) => Ok(()),
+                MemberChange::Remove { node, is_forced: false } => store.remove_member(node).await,
+                MemberChange::Remove { node, is_forced: true } => store.expel_member(node).await,
+            };
+            changed.map_err(|error| error.to_string())
+        })
     }
 }

@@ -8,10 +8,10 @@ use quorate_replication::leaderless::{Condition, Refused, Store};
 use super::addresses::Addresses;
 use crate::replication::change::{Change, Membership};
 use crate::replication::watch;
-use crate::running::{Config, Environment};
+use crate::running::{CoreConfig, Environment};
 
 pub(super) struct Peers {
-    config: Config,
+    config: CoreConfig,
     environment: Environment,
     view: watch::Sender<View>,
     addresses: Addresses,
@@ -32,7 +32,7 @@ pub(super) struct View {
 
 impl Peers {
     pub(super) fn new(
-        config: Config,
+        config: CoreConfig,
         environment: Environment,
         saved: Addresses,
         view: watch::Sender<View>,
@@ -80,7 +80,7 @@ impl Peers {
             return;
         }
 
-        let error = self.addresses.save(&self.config).err();
+        let error = self.addresses.save(&self.config.place()).err();
         if error.is_none() {
             self.saved = self.addresses.clone();
         }

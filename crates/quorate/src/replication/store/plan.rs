@@ -12,7 +12,7 @@ use quorate_replication::leaderless::{Layout, Placement, Store};
 use super::addresses::Addresses;
 use super::agreement::{NO_QUORUM, Setback};
 use super::peers::{Peers, START_OR_EXPEL};
-use crate::replication::change::Change;
+use crate::replication::change::{Change, START_NEW_NODE};
 
 /// The change that a caller has asked for.
 #[derive(Clone)]
@@ -161,6 +161,3 @@ fn future_replicas(layout: &Layout) -> &BTreeSet<NodeId> {
 fn future_members(layout: &Layout) -> &BTreeSet<NodeId> {
     layout.target().unwrap_or_else(|| layout.current()).nodes()
 }
-
-const START_NEW_NODE: &str = "correct the address, or start the node there with the founders of \
-                              the store as its `replicas`, and all members as its peers";

@@ -13,37 +13,12 @@ use super::addresses::Addresses;
 use super::agreement::LAYOUT_KEY;
 use super::callers::Callers;
 use super::peers::{Peers, View};
-use crate::replication::change::FIXED_ON_HOST;
 use crate::replication::watch;
-use crate::running::{Config, Running};
-
-/// Applies `tune` to the default settings.
-pub(super) fn settings(
-    config: &Config,
-    tune: impl FnOnce(&mut leaderless::Config),
-) -> Result<leaderless::Config, StartError> {
-    // Include this node even if `peers` omits it. The host has a clearer error for that mistake.
-    let replicas = config.peers.keys().copied().chain([config.node]);
-    let defaults = leaderless::Config::new(config.node, replicas);
-    let mut settings = defaults.clone();
-    tune(&mut settings);
-
-    // Other peers than the founders show that the store has changed. Founders that have all lost
-    // their disks must not begin a second store then.
-    settings.is_joining |= settings.replicas != defaults.replicas;
-
-    let invalid = |reason: &str| StartError::Invalid { key: "replicas", reason: reason.to_owned() };
-    if settings.id != defaults.id {
-        return Err(invalid("keep `id`, which follows from `node`"));
-    }
-    if settings.is_joining && config.part.is_some() {
-        return Err(invalid(FIXED_ON_HOST));
-    }
-    Ok(settings)
-}
+use crate::running::{CoreConfig, Running};
+use crate::server::config::name_with_ids;
 
 pub(super) async fn launch(
-    config: Config,
+    config: CoreConfig,
     mut settings: leaderless::Config,
 ) -> Result<Store, StartError> {
     if let Err(ConfigError::Invalid { key, rule }) = settings.check() {
@@ -55,21 +30,14 @@ pub(super) async fn launch(
     let sender = watch::Sender::new(View::default());
     let view = sender.subscribe();
 
-    let saved = Addresses::load(&config).unwrap_or_default();
+    let saved = Addresses::load(&config.place()).unwrap_or_default();
     let host_config = with_rollback_check(config.clone(), &saved);
-    let protocol = Config::name_with_ids("store", &settings.replicas);
+    let protocol = name_with_ids("store", &settings.replicas);
     let running = Running::start_streaming(host_config, &protocol, move |boot, records| {
         core_config.has_lost_records |= config.accept_lost_records;
-        if core_config.has_lost_records && !boot.environment.is_recovering() {
-            let warning = "each start rebuilds the replica: unset `accept_lost_records`";
-            boot.environment.set_warning("refill", Some(warning.to_owned()));
-        }
 
         let request_timeout = core_config.request_timeout;
         let mut core = leaderless::Store::new(core_config, records, boot.seed, boot.now)?;
-        if config.part.is_some() && core.layout().version() > 0 {
-            return Err(FIXED_ON_HOST.into());
-        }
 
         let peers = Peers::new(config, boot.environment.clone(), saved, sender);
         let mut callers = Callers::new(request_timeout, boot.environment, peers);
@@ -82,15 +50,13 @@ pub(super) async fn launch(
     running.each_second(|core, callers, _| inspect(core, callers));
 
     let store = Store { running, settings: Arc::new(settings), view, changing: Arc::default() };
-    if store.running.environment().part().is_none() {
-        store.running.spawn(follow_layouts);
-        store.running.spawn(|running| Store { running, ..store.clone() }.keep_advancing());
-    }
+    store.running.spawn(follow_layouts);
+    store.running.spawn(|running| Store { running, ..store.clone() }.keep_advancing());
     Ok(store)
 }
 
 /// Makes the host ask the present members for a rollback, which it does before it reads the log.
-fn with_rollback_check(mut config: Config, saved: &Addresses) -> Config {
+fn with_rollback_check(mut config: CoreConfig, saved: &Addresses) -> CoreConfig {
     let own_entry = config.peers.remove_entry(&config.node);
     config.peers = saved.peers(&config.peers);
     // A removed node still listens.

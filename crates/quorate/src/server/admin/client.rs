@@ -13,9 +13,9 @@ use super::{AdminError, Request, Selection, Statuses, call, connect};
 use crate::server::backup::fetch_chunk;
 use crate::server::bootstrap::Survey;
 use crate::server::dial::ChannelNetwork;
-use crate::server::preamble::Preamble;
+use crate::server::preamble::Route;
 use crate::server::security::Security;
-use crate::server::{HostStatus, MemberChange, check_address};
+use crate::server::{HostStatus, Init, MemberChange, check_address};
 
 #[doc(hidden)]
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl AdminClient {
             clients.push(connect(&runtime, address, security.rpc_config()));
         }
 
-        let request = Request::Survey { has_news: false };
+        let request = Request::Survey { has_news: false, invitation: None };
         let surveys =
             join_all(clients.iter().map(|client| call::<Survey>(client, &request, timeout))).await;
 
@@ -70,7 +70,7 @@ impl AdminClient {
     /// Returns whether a host listens at `address`. Needs no certificate.
     pub async fn is_host(address: &str, timeout: Duration) -> bool {
         let Ok(runtime) = background_runtime() else { return false };
-        let runtime = runtime.with_network(ChannelNetwork::of_client(&runtime, Preamble::ADMIN));
+        let runtime = runtime.with_network(ChannelNetwork::of_client(&runtime, Route::ADMIN));
         matches!(runtime.within(timeout, runtime.connect(address)).await, Some(Ok(_)))
     }
 
@@ -81,6 +81,11 @@ impl AdminClient {
         let within = self.timeout.saturating_add(COLLECT_WITHIN);
         let statuses = call::<Statuses>(&self.client, &Request::Statuses, within).await;
         Ok(statuses.map_err(AdminError::failed)?.0)
+    }
+
+    /// See `Host::init`.
+    pub async fn init(&self) -> Result<Init, AdminError> {
+        call(&self.client, &Request::Init, Duration::MAX).await.map_err(AdminError::failed)
     }
 
     /// See `Host::add`. Has no time limit, because the parts copy their data.

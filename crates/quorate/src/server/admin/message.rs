@@ -1,7 +1,8 @@
 //! The wire format of the admin service's answers. `request.rs` has the requests.
 //!
 //! ```text
-//! survey                      u64 node | cluster | bool bootstrap | catalog | list of PART lines
+//! survey                      u64 node | cluster | peers, such as "1,2" | u8 founding
+//!                             | list of at most one old data | catalog | list of PART lines
 //!                             | list of plans | list of the names of recovered parts
 //! status                      u64 node | u64 identity or 0 | address or "" | list of hosts
 //!                             | list of unreachable | list of warnings | u64 refused
@@ -11,6 +12,8 @@
 //!
 //! part                        name | kind | bool live | bool ready | reason or "" | summary
 //!                             | list of u64 members | list of unreachable | list of warnings
+//! founding                    0 by `init` | 1 on loopback | 2 never
+//! old data                    u64 identity or 0 | list of hosts
 //! plan                        name | members in the settings, such as "1,2"
 //! host, unreachable           u64 node | text
 //! list                        varint count | items, each with its length as a varint
@@ -21,12 +24,15 @@
 
 use std::collections::BTreeMap;
 
+use bytes::{Buf as _, BufMut as _};
 use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire, varint};
 
 use super::{Statuses, encode};
+use crate::server::Founding;
 use crate::server::backup::{CaptureReply, Form};
 use crate::server::bootstrap::Survey;
 use crate::server::catalog::{Catalog, members_text, parse_members};
+use crate::server::founding::OldData;
 use crate::server::part_file::PartFile;
 use crate::server::{HostStatus, PartStatus};
 
@@ -34,7 +40,9 @@ impl Wire for Survey {
     fn encode(&self, out: &mut BytesMut) {
         self.node.0.encode(out);
         self.cluster.encode(out);
-        self.may_bootstrap.encode(out);
+        members_text(&self.peers).encode(out);
+        self.founding.encode(out);
+        put_list(self.old_data.iter().cloned(), out);
         self.catalog.to_string().encode(out);
         put_list(self.active.iter().map(PartFile::to_string), out);
         put_list(
@@ -49,7 +57,9 @@ impl Wire for Survey {
         Ok(Self {
             node: take_node(input)?,
             cluster: take_text(input)?,
-            may_bootstrap: bool::decode(input)?,
+            peers: parse_members(&take_text(input)?).ok_or_else(|| invalid("peers"))?,
+            founding: Founding::decode(input)?,
+            old_data: take_list::<_, Vec<_>>(input, OldData::decode)?.pop(),
             catalog: Catalog::parse(&String::decode(input)?).ok_or_else(|| invalid("catalog"))?,
             active: take_list(input, take_file)?,
             planned: take_list(input, |item| {
@@ -59,6 +69,37 @@ impl Wire for Survey {
             })?,
             survivors: take_list(input, take_text)?,
         })
+    }
+}
+
+impl Wire for Founding {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u8(match self {
+            Self::ByInit => 0,
+            Self::OnLoopback => 1,
+            Self::Never => 2,
+        });
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        match input.try_get_u8()? {
+            0 => Ok(Self::ByInit),
+            1 => Ok(Self::OnLoopback),
+            2 => Ok(Self::Never),
+            found => Err(DecodeError::UnknownKind { field: "founding", found }),
+        }
+    }
+}
+
+impl Wire for OldData {
+    fn encode(&self, out: &mut BytesMut) {
+        self.identity.unwrap_or(0).encode(out);
+        put_texts_by_node(&self.members, out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let identity = Some(u64::decode(input)?).filter(|identity| *identity != 0);
+        Ok(Self { identity, members: take_texts_by_node(input)? })
     }
 }
 

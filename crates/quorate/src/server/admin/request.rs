@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! request      bytes                             answer
-//! Survey       u8 1 | bool has news              survey
+//! Survey       u8 1 | bool has news | invitation survey
 //! Status       u8 2                              status
 //! Statuses     u8 3                              statuses
 //! Change       u8 4 | change | selection         text
@@ -17,7 +17,10 @@
 //! Leave        u8 12 | selection
 //! Stay         u8 13
 //! Introduce    u8 14 | u64 node | address
+//! Init         u8 15                             bool is new
+//! Found        u8 16                             bool is new
 //!
+//! invitation  u64 identity, or 0 for none; then u64 sender | u64 receiver
 //! change      u8 0 | u64 node | address, or u8 1 | u64 node | bool is forced
 //! selection   list of names | bool is forced
 //! ```
@@ -28,14 +31,14 @@ use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire};
 
 use super::Selection;
 use super::message::{put_list, take_list, take_node};
-use crate::server::MemberChange;
 use crate::server::security::Right;
+use crate::server::{Init, MemberChange};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Request {
     /// Asks for the receiver's catalog and running parts. `has_news` says that the sender has
     /// changed, so the receiver should survey its peers soon.
-    Survey { has_news: bool },
+    Survey { has_news: bool, invitation: Option<Invitation> },
     /// Asks for the status of the receiver.
     Status,
     /// Asks the receiver to collect the status of every host.
@@ -62,6 +65,18 @@ pub(crate) enum Request {
     Stay,
     /// Asks the receiver to survey a host that it does not know. See `rejoin.rs`.
     Introduce { node: NodeId, address: String },
+    /// Founds the cluster.
+    Init,
+    /// The step of `Init` at the lowest first member.
+    Found,
+}
+
+/// Says that the cluster `identity` lists the host `to` at the address that was dialed.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Invitation {
+    pub(crate) identity: u64,
+    pub(crate) from: NodeId,
+    pub(crate) to: NodeId,
 }
 
 impl Request {
@@ -76,9 +91,14 @@ impl Request {
 impl Wire for Request {
     fn encode(&self, out: &mut BytesMut) {
         match self {
-            Self::Survey { has_news } => {
+            Self::Survey { has_news, invitation } => {
                 out.put_u8(1);
                 has_news.encode(out);
+                invitation.map_or(0, |invitation| invitation.identity).encode(out);
+                if let Some(Invitation { from, to, .. }) = invitation {
+                    from.0.encode(out);
+                    to.0.encode(out);
+                }
             }
             Self::Status => out.put_u8(2),
             Self::Statuses => out.put_u8(3),
@@ -132,12 +152,16 @@ impl Wire for Request {
                 node.0.encode(out);
                 address.encode(out);
             }
+            Self::Init => out.put_u8(15),
+            Self::Found => out.put_u8(16),
         }
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match input.try_get_u8()? {
-            1 => Self::Survey { has_news: bool::decode(input)? },
+            1 => {
+                Self::Survey { has_news: bool::decode(input)?, invitation: take_invitation(input)? }
+            }
             2 => Self::Status,
             3 => Self::Statuses,
             4 => Self::Change {
@@ -161,8 +185,27 @@ impl Wire for Request {
             12 => Self::Leave { selection: Selection::decode(input)? },
             13 => Self::Stay,
             14 => Self::Introduce { node: take_node(input)?, address: String::decode(input)? },
+            15 => Self::Init,
+            16 => Self::Found,
             found => return Err(DecodeError::UnknownKind { field: "request", found }),
         })
+    }
+}
+
+fn take_invitation(input: &mut Bytes) -> Result<Option<Invitation>, DecodeError> {
+    Ok(match u64::decode(input)? {
+        0 => None,
+        identity => Some(Invitation { identity, from: take_node(input)?, to: take_node(input)? }),
+    })
+}
+
+impl Wire for Init {
+    fn encode(&self, out: &mut BytesMut) {
+        (*self == Self::Founded).encode(out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(if bool::decode(input)? { Self::Founded } else { Self::Existed })
     }
 }
 

@@ -18,7 +18,6 @@ pub(crate) struct Statuses(pub(crate) BTreeMap<NodeId, Result<HostStatus, String
 impl Shared {
     /// Asks every host for its status. Also merges their catalogs into that of this host.
     pub(crate) async fn statuses(self: &Arc<Self>) -> Statuses {
-        self.follow_main_part().await;
         let this_node = self.context.config.node;
         let mut hosts = self.context.hosts();
         // A removed host may still run a part whose members are fixed.

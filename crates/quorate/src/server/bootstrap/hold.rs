@@ -16,9 +16,20 @@ pub(crate) struct Hold {
 
 struct Held {
     reason: String,
-    /// Whether this host is not a member of the part, which is then never released.
-    is_outsider: bool,
+    cause: Cause,
     _until_release: oneshot::Sender<()>,
+}
+
+/// Why a part is held.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Cause {
+    /// The part is new as far as this host knows, and waits for `init` or for other hosts.
+    New,
+    /// The part has data that this host lacks, or must not serve yet.
+    Data,
+    /// This host is not among the part's fixed members, so the part is never released. This is not
+    /// a fault.
+    Outsider,
 }
 
 impl Hold {
@@ -26,14 +37,14 @@ impl Hold {
     pub(crate) fn new(is_held: bool) -> Self {
         let (sender, released) = oneshot::channel();
         let reason = "it is being opened".to_owned();
-        let held = Held { reason, is_outsider: false, _until_release: sender };
+        let held = Held { reason, cause: Cause::Data, _until_release: sender };
         Self { held: Mutex::new(is_held.then_some(held)), released: released.shared() }
     }
 
     /// Records why the part is held. Returns whether the reason has changed.
-    pub(crate) fn explain(&self, reason: &str, is_outsider: bool) -> bool {
+    pub(crate) fn explain(&self, reason: &str, cause: Cause) -> bool {
         let Some(held) = &mut *self.held.lock() else { return false };
-        held.is_outsider = is_outsider;
+        held.cause = cause;
         std::mem::replace(&mut held.reason, reason.to_owned()) != reason
     }
 
@@ -47,8 +58,12 @@ impl Hold {
         self.held.lock().is_some()
     }
 
+    pub(crate) fn cause(&self) -> Option<Cause> {
+        self.held.lock().as_ref().map(|held| held.cause)
+    }
+
     pub(crate) fn is_outsider(&self) -> bool {
-        self.held.lock().as_ref().is_some_and(|held| held.is_outsider)
+        self.cause() == Some(Cause::Outsider)
     }
 
     pub(crate) fn reason(&self) -> Option<String> {

@@ -1,18 +1,22 @@
-//! Reads a `HostConfig` from a TOML file and from environment variables.
+//! Reads a `Config` from a TOML file and from environment variables.
 
 use std::path::Path;
 
 use quorate_core::NodeId;
 
-use super::{HostConfig, PartConfig};
-use crate::server::settings::{ConfigError, Reader, Value};
+use super::{Config, Founding, PartConfig};
+use crate::ConfigError;
+use crate::server::settings::{Reader, Value};
 
-impl HostConfig {
-    /// Reads a file in TOML. Each setting has the name of its field.
+impl Config {
+    /// Reads a file in TOML. Each setting has the name of its field. Hosts with these settings
+    /// found a cluster only by [`init`](crate::Host::init), even on loopback.
     ///
     /// ```toml
     /// node = 1
     /// data = "data"                     # relative to this file
+    /// http_address = "0.0.0.0:7300"     # needs the feature `http`
+    /// election_timeout = "1s"           # short for { start = "1s", end = "2s" }
     ///
     /// [peers]
     /// 1 = "shop-1.internal:7100"
@@ -26,23 +30,50 @@ impl HostConfig {
     /// key = "certs/n1.key"
     ///
     /// [parts.poll]                      # the keys of `PartConfig`, and those of the handle
-    /// request_timeout = "3s"
+    /// request_timeout = "3s"            # also "1500ms" or "1m 30s"
+    /// max_command_bytes = "64 KiB"
     /// ```
     ///
     /// Only `node`, `data` and `peers` are required. Environment variables override the file, for
-    /// example `QUORATE_NODE=2`, `QUORATE_BOOTSTRAP=true` or `QUORATE_TLS_KEY=n2.key`. Variables
-    /// for a part, such as `QUORATE_PARTS_POLL_REQUEST_TIMEOUT`, apply only if the file has a
-    /// section for that part, which may be empty.
+    /// example `QUORATE_NODE=2`, `QUORATE_TLS_KEY=n2.key` or
+    /// `QUORATE_PEERS=1=shop-1:7100,2=shop-2:7100`. Paths in variables are relative to the working
+    /// directory, and an empty variable counts as unset. Variables for a part, such as
+    /// `QUORATE_PARTS_POLL_REQUEST_TIMEOUT`, apply only if the file has a section for that part,
+    /// which may be empty.
     ///
     /// # Errors
     ///
-    /// [`ConfigError`] with the file, the line and the key of an unknown or invalid setting. The
-    /// keys of a handle are checked when its part is opened.
+    /// [`ConfigError`] with the file, the line and the key of an unknown or invalid setting, or
+    /// with a variable whose name looks mistyped. The keys of a handle are checked when its part is
+    /// opened.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use quorate::{Config, Node, StateMachine};
+    ///
+    /// async fn start<S: StateMachine>() -> Result<Node<S>, Box<dyn std::error::Error>> {
+    ///     Ok(Node::start(Config::from_file("node.toml")?).await?)
+    /// }
+    /// ```
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
-        Self::read(Reader::open(path.as_ref(), "QUORATE_")?)
+        Self::from_file_with_prefix(path, "QUORATE_")
     }
 
-    fn read(mut file: Reader) -> Result<Self, ConfigError> {
+    /// Like [`from_file`](Self::from_file), with variables such as `QUEUE_DATA` for the `prefix`
+    /// `QUEUE_`. Two hosts in one process need different ones.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`], as for `from_file`.
+    pub fn from_file_with_prefix(
+        path: impl AsRef<Path>,
+        prefix: &str,
+    ) -> Result<Self, ConfigError> {
+        Self::read(Reader::open(path.as_ref(), prefix)?)
+    }
+
+    pub(crate) fn read(mut file: Reader) -> Result<Self, ConfigError> {
         // Required settings get placeholders for now. Missing ones are reported at the end.
         let node = file.take("node", Value::node)?;
         let data = file.take_path("data")?;
@@ -52,13 +83,15 @@ impl HostConfig {
             data.clone().unwrap_or_default(),
             peers.clone().unwrap_or_default(),
         );
+        // A file describes a deployment, which only an operator may found.
+        config.founding = Founding::ByInit;
 
         config.listen = file.take("listen", Value::text)?;
-        file.set("cluster", &mut config.cluster, Value::text)?;
-        file.set("bootstrap", &mut config.bootstrap, Value::flag)?;
+        config.client_address = file.take("client_address", Value::text)?;
+        file.set("cluster", &mut config.cluster, Value::name)?;
         file.set("trusts_network", &mut config.trusts_network, Value::flag)?;
         config.http_address = file.take("http_address", Value::text)?;
-        config.main_part = file.take("main_part", Value::text)?;
+        config.tuning.read(&mut file)?;
         for (name, table) in file.take_parts() {
             config.parts.insert(name, PartConfig::read(table)?);
         }
@@ -68,7 +101,7 @@ impl HostConfig {
             config.tls = file.take_tls()?;
         }
         #[cfg(not(feature = "tls"))]
-        file.refuse_tls("this binary was built without the feature `tls` of quorate")?;
+        file.refuse_tls()?;
 
         // A misspelled key explains a missing one, so it is reported first.
         file.check_rest()?;
@@ -83,11 +116,9 @@ impl PartConfig {
     fn read(mut table: Reader) -> Result<Self, ConfigError> {
         Ok(Self {
             members: table.take("members", Value::nodes)?,
-            bootstrap: table.take("bootstrap", Value::flag)?.unwrap_or(false),
-            accept_lost_records: table.take("accept_lost_records", Value::flag)?.unwrap_or(false),
             data: table.take_path("data")?,
-            former_peers: table.take("former_peers", Value::peers)?.unwrap_or_default(),
-            former_listen: table.take("former_listen", Value::text)?,
+            // The handle reads this key, so that other kinds of parts refuse it.
+            cluster: None,
             rest: table,
         })
     }

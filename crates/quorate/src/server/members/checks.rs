@@ -117,7 +117,7 @@ impl Shared {
             return Ok(());
         }
 
-        let key = key_of(part.name(), part.0.kind, part.node());
+        let key = key_of(part.name(), &part.0.kind, part.node());
         let is_missing =
             part.0.hold.is_held() && self.context.catalog.lock().parts.contains_key(&key);
         let directory = part.0.directory.lock().clone();

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufReader, Read};
 use std::time::Duration;
 
-use futures::future::{FutureExt as _, select};
 use quorate_core::{Disk as _, File as _, NodeId};
 use quorate_wal::data_dir::{DataDir, Place};
 use quorate_wal::disk::DirectoryFile;
 
-use super::{ALL_PARTS, LOGS, RECOVER, RECOVERING, REGROW, STATE, SURVIVOR, clear};
+use super::{ALL_PARTS, ANEW, LOGS, RECOVER, RECOVERING, REGROW, STATE, SURVIVOR, clear};
 use crate::server::catalog::{members_text, parse_members};
 use crate::server::{Attached, MemberChange, Part};
 
@@ -23,6 +22,8 @@ pub enum Recovery {
     Survivor,
     /// This host has lost data, and the operator has accepted that.
     AcceptsLoss,
+    /// Like `AcceptsLoss`, and the part starts empty if no host has its data.
+    BeginsAnew,
 }
 
 /// The parts that this start of a host recovers.
@@ -53,7 +54,11 @@ impl Recoveries {
             if name == ALL_PARTS {
                 wanted.clear();
             }
-            let role = if role == SURVIVOR { Recovery::Survivor } else { Recovery::AcceptsLoss };
+            let role = match role {
+                SURVIVOR => Recovery::Survivor,
+                ANEW => Recovery::BeginsAnew,
+                _ => Recovery::AcceptsLoss,
+            };
             wanted.insert(name.to_owned(), role);
         }
         Ok(Self { wanted, taken: BTreeSet::new() })
@@ -147,8 +152,6 @@ impl Attached {
             // A host that the operator has removed meanwhile is skipped.
             if let Some(address) = part.hosts().remove(&node) {
                 let adding = self.operations.change(MemberChange::Add { node, address });
-                let adding = select(adding, part.wait_until_not_pending(node).map(Ok).boxed());
-                let adding = adding.map(|first| first.factor_first().0);
                 if part.runtime().within(ADD_WITHIN, adding).await != Some(Ok(())) {
                     // Move this host to the back of the queue, so that it does not block the
                     // others.
@@ -172,13 +175,6 @@ impl Attached {
 }
 
 impl Part {
-    /// A main part drops `node` from the pending members before that node has caught up.
-    async fn wait_until_not_pending(&self, node: NodeId) {
-        while self.0.pending_members.lock().contains(&node) {
-            self.runtime().sleep(POLL_INTERVAL).await;
-        }
-    }
-
     /// Durably removes `node` from the pending members. Removing this node confirms the restore.
     pub(crate) async fn remove_pending_member(&self, node: NodeId) -> io::Result<()> {
         let mut members: BTreeSet<NodeId> = self.0.pending_members.lock().iter().copied().collect();
@@ -220,7 +216,5 @@ impl Read for FileReader {
 
 /// How long to wait for one member. The change continues after this, and is awaited again later.
 const ADD_WITHIN: Duration = Duration::from_secs(60);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);

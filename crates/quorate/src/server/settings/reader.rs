@@ -3,7 +3,7 @@
 //! Reading a setting *takes* it out of the reader. Several layers can thus each read their own
 //! keys, and `check_rest` finally reports whatever is left as unknown.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
@@ -21,6 +21,8 @@ pub struct Reader {
     /// The prefix of the environment variables, such as `QUORATE_`.
     pub(super) prefix: String,
     pub(super) environment: BTreeMap<String, String>,
+    /// The keys that were looked up, whether or not they were set.
+    pub(super) known_keys: BTreeSet<&'static str>,
 }
 
 #[derive(Clone, Eq, PartialEq)]
@@ -46,6 +48,7 @@ impl Reader {
         key: &'static str,
         convert: impl FnOnce(Value) -> Result<T, &'static str>,
     ) -> Result<Option<T>, ConfigError> {
+        self.known_keys.insert(key);
         let in_file = self.settings.remove(key);
         if let Some(text) = self.variable(key) {
             let converted = convert(Value::Variable(text.to_owned()));
@@ -90,18 +93,27 @@ impl Reader {
 
     /// Fails if any setting has not been taken, and reports the first one as unknown.
     pub fn check_rest(&self) -> Result<(), ConfigError> {
-        match self.settings.iter().min_by_key(|(_, setting)| setting.line) {
-            Some((key, setting)) => Err(self.error_at(setting.line, key, "the key is unknown")),
-            None => Ok(()),
+        if let Some((key, setting)) = self.settings.iter().min_by_key(|(_, setting)| setting.line) {
+            return Err(self.error_at(setting.line, key, "the key is unknown"));
         }
+        #[cfg(feature = "toml")]
+        self.check_variables()?;
+        Ok(())
     }
 
-    /// Fails with `reason` if the settings mention TLS. A build without TLS calls this, because
+    /// Returns the settings that have not been taken.
+    #[must_use]
+    pub fn to_table(&self) -> Vec<(String, Value)> {
+        self.settings.iter().map(|(key, setting)| (key.clone(), setting.value.clone())).collect()
+    }
+
+    /// Fails if the settings mention TLS. A build without TLS calls this, because
     /// ignoring the settings would silently leave the connections unprotected.
-    pub fn refuse_tls(&self, reason: &'static str) -> Result<(), ConfigError> {
+    pub fn refuse_tls(&self) -> Result<(), ConfigError> {
         if !self.mentions_tls() {
             return Ok(());
         }
+        let reason = "this binary was built without the feature `tls` of quorate";
         Err(match self.sections.get("tls") {
             Some(line) => self.error_at(*line, "tls", reason),
             None => ConfigError::Variable { name: self.name_of("tls.*"), reason },
@@ -153,9 +165,8 @@ impl Reader {
 
     fn variable(&self, key: &str) -> Option<&str> {
         let text = self.environment.get(&self.name_of(key))?.trim();
-        // An empty variable counts as unset, because deployment templates produce those. The
-        // exception is `founders`, where an empty list of initial members is meaningful.
-        (!text.is_empty() || key == "founders").then_some(text)
+        // An empty variable counts as unset, because deployment templates produce those.
+        (!text.is_empty()).then_some(text)
     }
 
     /// Returns the name of the environment variable for `key`.

@@ -38,7 +38,19 @@ impl Value {
     }
 
     pub fn path(self) -> Converted<PathBuf> {
-        self.text().map(PathBuf::from)
+        let path = PathBuf::from(self.text()?);
+        if path.starts_with("~") {
+            return Err("only a shell expands `~`: write the whole path");
+        }
+        Ok(path)
+    }
+
+    /// Reads a text, or a number as its digits.
+    pub fn name(self) -> Converted<String> {
+        match self {
+            Self::Number(number) => Ok(number.to_string()),
+            other => other.text(),
+        }
     }
 
     pub fn texts(self) -> Converted<Vec<String>> {

@@ -6,6 +6,7 @@ use quorate_transport::any_runtime::AnyStream;
 use quorate_transport::directory::StartError;
 
 use crate::server::Host;
+use crate::server::router::Callers;
 use crate::server::start::check_protected;
 
 #[derive(Clone, Debug)]
@@ -27,7 +28,7 @@ impl Entrance {
         // tunneled callers do not share one per-client limit.
         let context = &self.host.shared.context;
         let ip = Ipv6Addr::from_bits(DISCARD_PREFIX | u128::from(context.runtime.random()));
-        context.router.admit(stream, SocketAddr::from((ip, 0)));
+        context.router.admit(stream, SocketAddr::from((ip, 0)), Callers::All);
     }
 }
 

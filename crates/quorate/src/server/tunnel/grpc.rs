@@ -53,7 +53,7 @@ impl Host {
     /// # Errors
     ///
     /// [`StartError::Invalid`] unless the host requires TLS or
-    /// [trusts the network](crate::HostConfig::trusts_network).
+    /// [trusts the network](crate::Config::trusts_network).
     ///
     /// # Examples
     ///

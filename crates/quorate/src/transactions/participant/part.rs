@@ -1,7 +1,6 @@
 //! A participant as a part of a host, whose peers follow the hosts.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use quorate_core::{NodeId, RequestError};
 use quorate_transactions::ledger::{Ledger, Resource};
@@ -9,7 +8,7 @@ use quorate_transactions::two_phase;
 use quorate_transport::directory::StartError;
 
 use super::{Participant, Waiting};
-use crate::running::{Config, Family};
+use crate::running::{CoreConfig, Family};
 use crate::server::{Host, Kind, Members, PartStatus, Value, gauge};
 
 impl<R: Resource> Participant<R> {
@@ -38,10 +37,9 @@ impl<R: Resource> Participant<R> {
         name: &str,
         tune: impl FnOnce(&mut two_phase::Config),
     ) -> Result<Self, StartError> {
-        let opening =
-            host.open_part(name, Kind { name: "participant", members: Members::AllHosts }).await?;
+        let opening = host.open_part(name, Kind::new("participant", Members::AllHosts)).await?;
         let mut table = opening.part().settings();
-        let config = Config::of_part(opening.part(), &mut table)?;
+        let config = CoreConfig::of_part(opening.part(), &mut table)?;
 
         let mut settings = two_phase::Config::new(config.node);
         tune(&mut settings);
@@ -57,20 +55,12 @@ impl<R: Resource> Participant<R> {
         let family = ParticipantPart(participant.clone());
         Ok(Self { running: participant.running.attach(opening, family).await?, ..participant })
     }
-
-    /// Returns the nodes that a new transaction may have.
-    pub(super) fn nodes(&self) -> Arc<BTreeSet<NodeId>> {
-        match self.running.environment().part() {
-            Some(part) => Arc::new(part.hosts().into_keys().collect()),
-            None => Arc::clone(&self.nodes),
-        }
-    }
 }
 
 impl Waiting {
     /// Fails at a removed host, whose transactions would stay in doubt once it is switched off.
     pub(super) fn check_host(&self) -> Result<(), RequestError> {
-        if self.environment.part().is_some_and(|part| !part.hosts().contains_key(&part.node())) {
+        if self.environment.part().is_host_removed() {
             return Err(RequestError::refused("this host was removed: use another one"));
         }
         Ok(())
@@ -107,7 +97,7 @@ impl<R: Resource> Family<Ledger<R>, Waiting> for ParticipantPart<R> {
 
 fn follow_hosts<R: Resource>(ledger: &Ledger<R>, waiting: &Waiting) {
     let environment = &waiting.environment;
-    let Some(part) = environment.part() else { return };
+    let part = environment.part();
     let mut peers = part.hosts();
 
     let coordinators = ledger.promised().map(|(id, _)| id.coordinator);

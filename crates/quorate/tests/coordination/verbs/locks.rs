@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use futures::future::{AbortHandle, Abortable};
 use goldenscript::{Command, Context, Runner};
-use quorate::coordination::{ConsistentCore, Txn};
+use quorate::coordination::{ConsistentCore, Failed, Refused, Txn};
 use quorate_core::Instant;
 
 use super::{Outcome, duration};
@@ -65,8 +65,8 @@ impl Locks {
                 let write = self.callers.get(&caller).and_then(|it| it.write.borrow().clone());
                 let write = write.ok_or("the process has never held the lock")?;
                 self.cluster.spawn(process, async move |core| match core.txn(write).await {
-                    Ok(applied) if applied.succeeded => tell(format!("wrote {name}")),
-                    Ok(_) => tell(format!("refused {name}")),
+                    Ok(_) => tell(format!("wrote {name}")),
+                    Err(Failed::Refused(Refused::LockLost(_))) => tell(format!("refused {name}")),
                     Err(error) => tell(format!("failed {name}: {error}")),
                 });
             }

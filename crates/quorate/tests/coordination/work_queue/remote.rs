@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate::coordination::{ConsistentCore, QueueError, WorkQueue};
-use quorate::{ClientConfig, Config, Node, NodeId};
+use quorate::{ClientConfig, Config, NodeId, simulated};
 use quorate_raft_store::RaftStore;
 use quorate_sim::{Disk, kit};
 use quorate_transport::{Network, TokioTimer};
@@ -68,9 +68,8 @@ async fn the_address_or_directory_of_another_state_is_an_error_and_stays_intact(
         assert!(worker.receive().await.unwrap_err().is_permanent());
         core.stop().await;
 
-        let member = WorkQueue::<u64>::start(config(directory.path())).await.unwrap();
-        assert!(member.send(7).await.unwrap_err().is_permanent());
-        assert!(member.node().unwrap().stopped().await.is_err());
+        let refusal = WorkQueue::<u64>::start(config(directory.path())).await.unwrap_err();
+        assert!(refusal.to_string().contains("has the data of a `consistent-core`"), "{refusal}");
         let core = ConsistentCore::start(config(directory.path())).await.unwrap();
         assert!(core.get("key").await.unwrap().is_some());
         core.stop().await;
@@ -103,10 +102,10 @@ fn a_member_passes_the_kit_for_queues() {
     let (storage, _) =
         RaftStore::inline_marked(Disk::new(), quorate_wal::Config::default()).unwrap();
     let network = Network::new();
-    let config = Config::new(NodeId(1), "", [(NodeId(1), 1)]);
+    let config = simulated::NodeConfig::new(NodeId(1), "", [(NodeId(1), 1)]);
     let (node, running) =
-        Node::over(config, 1, storage, network.join(NodeId(1)), TokioTimer::new()).unwrap();
-    let (member, task) = WorkQueue::<u64>::over(node, TokioTimer::new());
+        simulated::drive(config, 1, storage, network.join(NodeId(1)), TokioTimer::new()).unwrap();
+    let (member, task) = WorkQueue::<u64>::of_node(node, TokioTimer::new());
     runtime.spawn(futures::future::join(running, task));
     runtime.block_on(member.send(0)).unwrap();
     let mut names = 0..;

@@ -1,7 +1,8 @@
 //! A peer of the hosted store with the founders 0 to 2, which runs only a core.
 
-use quorate::Running;
-use quorate::host::{Application, Caller, Config};
+use quorate::host::{Application, Caller, CoreConfig};
+use quorate::internal::{Kind, Members};
+use quorate::{Config, Host, Running};
 use quorate_core::Reply;
 use quorate_harness::wait_async::until;
 use quorate_replication::leaderless::{self, Failed, Found, Store};
@@ -14,11 +15,15 @@ struct OneCaller(Option<Caller<Result<Found, Failed>>>);
 impl Bare {
     pub(super) async fn start(config: Config, founders: &[u64]) -> Self {
         let settings = leaderless::Config::new(config.node, founders.iter().copied().map(NodeId));
-        let running = Running::start(config, "store-0-1-2", |boot| {
+        let host = Host::start(config).await.unwrap();
+        let opening = host.open_part("main", Kind::new("store", Members::Managed)).await.unwrap();
+        let config = CoreConfig::of_part(opening.part(), &mut opening.part().settings()).unwrap();
+
+        let running = Running::start_anywhere(config, "store-0-1-2", |boot| {
             let store = Store::new(settings, boot.records, boot.seed, boot.now)?;
             Ok((store, OneCaller(None)))
         });
-        Self(running.await.unwrap())
+        Self(running.await.unwrap().attach(opening, ()).await.unwrap())
     }
 
     /// Has a quorum accept `value`, and tells no node that it is chosen.

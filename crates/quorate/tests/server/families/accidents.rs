@@ -8,13 +8,17 @@ use quorate_replication::leaderless::Refused;
 use quorate_transactions::saga::{SagaId, Sagas, StepError};
 
 use super::{PARTS, Service, assert_has, bootstrap, files_of, trips, write};
-use crate::server::world::{World, config, config_among, first_config};
+use crate::server::world::{World, config, config_among};
 
 #[test]
 fn a_held_part_shows_no_data() {
     let world = World::new(1);
+    let _former = bootstrap(&world);
+    world.crash(2);
+    world.crash(3);
+    world.lose(1, &PARTS);
     let held = Service::start(&world, config(1));
-    let remedy = "set `bootstrap = true`";
+    let remedy = "its directory is empty";
     world.time.run(async {
         assert_has(held.register.write(1).await.unwrap_err(), remedy);
         assert_has(held.log.read(Index(1)).await.unwrap_err(), remedy);
@@ -35,19 +39,20 @@ fn a_held_part_shows_no_data() {
 #[test]
 fn a_machine_is_replaced_under_its_id_and_not_under_a_new_one() {
     let world = World::new(2);
-    let _services = bootstrap(&world);
+    let services = bootstrap(&world);
     world.lose(3, &PARTS);
     world.lose(3, &["_host"]);
 
     let fourth = Service::start(&world, config_among(4, &[1, 2, 4]));
-    let remedy = "the id of the one that it replaces";
+    let remedy = "add n4 to that cluster";
     assert_has(world.time.run(fourth.register.read()).unwrap_err(), remedy);
     assert_has(world.time.run(fourth.log.read(Index(1))).unwrap_err(), remedy);
-    assert_has(world.time.run(fourth.store.scan(None, 1)).unwrap_err(), remedy);
+    assert_has(world.time.run(fourth.store.scan(None, 1)).unwrap_err(), "see its status");
 
     let mut moved = config(3);
     moved.peers.insert(NodeId(3), "10.0.0.3:7999".into());
     let third = Service::start(&world, moved);
+    world.time.run(services[0].host.add(NodeId(3), "10.0.0.3:7999")).unwrap();
     world.pass(30);
     world.time.run(third.assert_copies(1));
     assert_eq!(unready_parts(&world, &third), ["bank", "sagas"]);
@@ -126,7 +131,7 @@ fn a_part_without_its_quorum_or_without_room_is_not_ready() {
 #[test]
 fn an_open_saga_continues_after_a_crash() {
     let world = World::new(5);
-    let hosts = [1, 2, 3].map(|id| world.start(first_config(id)));
+    let hosts = [1, 2, 3].map(|id| world.start(config(id)));
     let hang = |_| std::future::pending::<Result<Bytes, StepError>>();
     let sagas = world.time.run(Sagas::on(&hosts[0], "sagas", trips(), hang)).unwrap();
     world.time.run(sagas.submit(SagaId(1), "trip", "")).unwrap();

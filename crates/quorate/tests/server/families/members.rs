@@ -11,10 +11,10 @@ use quorate_crdt::OrSet;
 use quorate_transactions::saga::SagaId;
 
 use super::{Service, assert_has, bootstrap};
-use crate::server::world::{World, config, config_among, first_config};
+use crate::server::world::{World, config, config_among};
 
 #[test]
-fn a_new_host_has_no_values_until_it_is_added() {
+fn a_new_host_keeps_its_writes_to_itself_until_it_is_added() {
     let world = World::new(1);
     let _services = bootstrap(&world);
     let fourth = Service::start(&world, config_among(4, &[1, 2, 3, 4, 5]));
@@ -25,14 +25,19 @@ fn a_new_host_has_no_values_until_it_is_added() {
     let first = world.time.run(Service::on(host));
     world.pass(10);
 
-    assert_has(world.part(&fourth.host, "carts").reason.unwrap(), "not a member yet");
-    assert_has(world.time.run(fourth.cart().read(OrSet::len)).unwrap_err(), "not a member yet");
-    assert_has(world.time.run(fourth.cart().write(|_| ())).unwrap_err(), "not a member yet");
+    assert_has(world.part(&fourth.host, "carts").reason.unwrap(), "add n4 to that cluster");
+    world.time.run(fourth.cart().write(|cart| cart.add(4))).unwrap();
+    world.pass(5);
+    for service in [&first, &fourth] {
+        assert_eq!(world.time.run(service.cart().read(OrSet::len)), Ok(1));
+    }
 
     world.time.run(first.carts.add_member(NodeId(4), "10.0.0.4:7100")).unwrap();
     world.pass(10);
     assert!(world.part(&fourth.host, "carts").is_ready);
-    assert_eq!(world.time.run(fourth.cart().read(OrSet::len)), Ok(1));
+    for service in [&first, &fourth] {
+        assert_eq!(world.time.run(service.cart().read(OrSet::len)), Ok(2));
+    }
     assert_eq!(world.time.run(fourth.carts.members()).unwrap().len(), 4);
 }
 
@@ -48,7 +53,9 @@ fn a_coordinator_that_is_no_host_any_more_is_named_and_can_still_decide() {
     world.crash(3);
     world.crash(1);
 
-    let first = Service::start(&world, config_among(1, &[1, 2]));
+    let [first, _second] = [1, 2].map(|id| Service::start(&world, config(id)));
+    world.pass(5);
+    world.time.run(first.host.force_remove(NodeId(3))).unwrap();
     world.pass(2);
     assert_has(world.part(&first.host, "bank"), "coordinator n3 has been removed");
     assert_has(world.time.run(first.bank.transact([(NodeId(3), 3)])).unwrap_err(), "not among");
@@ -104,14 +111,14 @@ fn all_kinds_follow_an_added_and_a_removed_host() {
 }
 
 #[test]
-fn a_silent_member_that_is_no_host_is_not_removed_without_force() {
+fn a_member_that_has_never_answered_is_not_removed_without_force() {
     let world = World::new(17);
     let [first, _second, _third] = bootstrap(&world);
     world.time.run(first.carts.add_member(NodeId(4), "10.0.0.4:7100")).unwrap();
     world.pass(3);
 
     let refusal = world.time.run(first.host.remove(NodeId(4))).unwrap_err();
-    assert_has(refusal, "n4 may have the only copy of some writes");
+    assert_has(refusal, "n4 may have the only copy of data in `carts`");
     assert_eq!(world.time.run(first.carts.members()).unwrap().len(), 4);
 }
 
@@ -119,7 +126,7 @@ fn a_silent_member_that_is_no_host_is_not_removed_without_force() {
 fn a_host_whose_values_are_stopped_or_unopened_is_not_removed_without_force() {
     let world = World::new(18);
     let [(first, _carts), _second, (_third, carts)] = [1, 2, 3].map(|id| {
-        let host = world.start(first_config(id));
+        let host = world.start(config(id));
         let carts = world.time.run(Replicated::on(&host, "carts")).unwrap();
         (host, carts)
     });
@@ -146,13 +153,14 @@ fn a_removed_host_takes_no_work_after_a_restart() {
         assert_has(world.time.run(removed.host.status()), "this host was removed");
     };
 
-    // Without its own files, it learns of the removal from its peers.
-    world.lose(3, &["_host", "carts"]);
-    assert_refuses(&Service::start(&world, config(3)));
-
     for id in [1, 2, 3] {
         world.crash(id);
     }
+    assert_refuses(&Service::start(&world, config(3)));
+
+    // Without its own files, it learns of the removal from its peers.
+    let _peers = [1, 2].map(|id| Service::start(&world, config(id)));
+    world.lose(3, &["_host", "carts"]);
     assert_refuses(&Service::start(&world, config(3)));
 }
 
@@ -164,7 +172,7 @@ fn a_host_that_was_removed_while_down_takes_no_write() {
             let host = world.start(config);
             (world.time.run(Replicated::on(&host, "carts")).unwrap(), host)
         };
-        let [(carts, first), _second, _third] = [1, 2, 3].map(|id| open(first_config(id)));
+        let [(carts, first), _second, _third] = [1, 2, 3].map(|id| open(config(id)));
         world.pass(10);
         world.crash(3);
         world.time.run(carts.remove_member(NodeId(3))).unwrap();
@@ -208,7 +216,7 @@ fn a_removed_host_hands_over_each_write_that_it_has_acknowledged() {
     assert!(acknowledged > 0);
     assert_eq!(world.time.run(first.cart().read(OrSet::len)), Ok(before + acknowledged));
 
-    world.time.run(first.host.add(NodeId(3), "10.0.0.3:7100")).unwrap();
+    world.time.run(first.carts.add_member(NodeId(3), "10.0.0.3:7100")).unwrap();
     world.pass(10);
     world.time.run(third.cart().write(|cart| cart.add(7))).unwrap();
 }

@@ -6,16 +6,14 @@ use std::time::Duration;
 use futures::executor::block_on;
 use futures::future::join_all;
 use quorate::consensus::Register;
-use quorate::crdt::Replicated;
 use quorate::host::{Config, MemberChange};
 use quorate::internal::{AdminClient, Security, Selection};
-use quorate::{Bytes, Host, HostConfig, NodeId};
-use quorate_crdt::OrSet;
+use quorate::{Bytes, Host, NodeId};
 use quorate_harness::Site;
 use quorate_transactions::saga::{SagaId, Sagas};
 
 use super::{Service, assert_has, trips, write};
-use crate::server::site::host_config;
+use crate::server::site::node_config;
 
 #[test]
 fn all_kinds_work_without_tokio() {
@@ -58,7 +56,7 @@ async fn steps_have_their_own_thread_and_the_runtime_of_the_caller() {
 #[tokio::test]
 async fn force_removes_a_host_whose_sagas_run_nowhere() {
     let site = Site::new();
-    let start = async |id| Host::start(host_config(&site, id, &[1, 2])).await.unwrap();
+    let start = async |id| Host::start(node_config(&site, id, &[1, 2])).await.unwrap();
     let (first, second) = tokio::join!(start(1), start(2));
     let step = |_| async { Ok(Bytes::new()) };
     let sagas = Sagas::on(&second, "sagas", trips(), step).await.unwrap();
@@ -77,51 +75,7 @@ async fn force_removes_a_host_whose_sagas_run_nowhere() {
 }
 
 #[tokio::test]
-async fn values_move_onto_hosts_node_by_node() {
-    let directory = tempfile::tempdir().unwrap();
-    let sites = [Site::new(), Site::new()];
-    let [former_peers, peers] = sites.each_ref().map(addresses);
-    let former_data = |node: NodeId| directory.path().join(format!("former-{node}"));
-    let mut nodes = BTreeMap::new();
-    for node in NODES {
-        let config = Config::new(node, former_data(node), former_peers.clone());
-        nodes.insert(node, Replicated::start(config).await.unwrap());
-    }
-
-    let mut hosts = Vec::new();
-    for (round, node) in NODES.into_iter().enumerate() {
-        for (id, writer) in &nodes {
-            let element = format!("{round} {id}");
-            writer.value::<OrSet<String>>("set").write(|it| it.add(element)).await.unwrap();
-        }
-        nodes[&node].stop().await;
-
-        let mut config =
-            HostConfig::new(node, directory.path().join(node.to_string()), peers.clone());
-        config.bootstrap = true;
-        let part = config.parts.entry("carts".into()).or_default();
-        part.data = Some(former_data(node));
-        part.former_peers = former_peers.clone();
-        hosts.push(Host::start(config).await.unwrap());
-        nodes.insert(node, Replicated::on(&hosts[round], "carts").await.unwrap());
-
-        for reader in nodes.values() {
-            let set = reader.value::<OrSet<String>>("set");
-            let mut changes = set.changes();
-            while set.read(OrSet::len).await != Ok(3 * (round + 1)) {
-                tokio::time::timeout(Duration::from_secs(60), changes.next())
-                    .await
-                    .unwrap()
-                    .unwrap();
-            }
-            assert_eq!(reader.members().await.unwrap(), former_peers);
-        }
-    }
-    join_all(hosts.iter().map(Host::stop)).await;
-}
-
-#[tokio::test]
-async fn a_register_without_a_host_checks_writes_and_explains_other_voters() {
+async fn a_register_from_start_checks_writes_and_keeps_its_voters() {
     let directory = tempfile::tempdir().unwrap();
     let site = Site::new();
     let peers = addresses(&site);
@@ -137,7 +91,8 @@ async fn a_register_without_a_host_checks_writes_and_explains_other_voters() {
     new.write(3).await.unwrap();
 
     new.stop().await;
-    assert_has(Register::<u8>::start(config(1, 3)).await.unwrap_err(), "the members are fixed");
+    let with_more_peers = Register::<u8>::start(config(1, 3)).await.unwrap();
+    assert!(!with_more_peers.status().unreachable.contains_key(&NodeId(3)));
 }
 
 fn addresses(site: &Site) -> BTreeMap<NodeId, String> {

@@ -36,8 +36,7 @@ impl Machine {
 /// Host 5 has the greatest id, so a change prefers it among equal members.
 fn bootstrap(world: &World) -> [Machine; 3] {
     let machines = FOUNDERS.map(|id| {
-        let mut config = config_among(id, &FOUNDERS);
-        config.bootstrap = true;
+        let config = config_among(id, &FOUNDERS);
         Machine::start(world, config)
     });
     world.pass(10);

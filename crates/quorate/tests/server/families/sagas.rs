@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use quorate::internal::{Kind, Members};
-use quorate::{Bytes, Certainty as _, Host, Node, NodeId, StateMachine};
+use quorate::{Bytes, Certainty as _, Host, NodeId};
 use quorate_transactions::saga::{SagaId, Sagas, StepError};
-use serde::{Deserialize, Serialize};
 
 use super::{assert_has, files_of, trips};
-use crate::server::world::{World, config, first_config};
+use crate::server::world::{World, config};
 
 /// Host 1 with its sagas, whose steps end at once or never.
 struct Machine {
@@ -54,7 +53,7 @@ impl Machine {
         assert_has(world.part(&self.host, "sagas").reason.unwrap(), "old copy");
         let error = world.time.run(self.sagas.start(SagaId(9), "trip", "")).unwrap_err();
         assert!(error.is_definite());
-        assert_has(error, "accept_lost_records");
+        assert_has(error, "quorate recover --part");
         assert!(world.time.run(self.sagas.cancel(SagaId(1))).unwrap_err().is_definite());
     }
 }
@@ -62,7 +61,7 @@ impl Machine {
 /// Copies these `directories` of host 1 while a saga is open, and lets that saga end. Returns the
 /// other hosts, and a function that stops host 1 and puts the copies back.
 fn copy_and_continue(world: &World, directories: &[&str]) -> ([Host; 2], impl Fn()) {
-    let peers = [2, 3].map(|id| world.start(first_config(id)));
+    let peers = [2, 3].map(|id| world.start(config(id)));
     let first = Machine::start(world, Steps::Hang);
     world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
     world.crash(1);
@@ -113,6 +112,26 @@ fn the_own_host_notices_an_old_copy_without_its_peers() {
     let copy = Machine::start(&world, Steps::End);
     copy.assert_refused(&world);
     assert_eq!(copy.attempts(), 0);
+}
+
+#[test]
+fn no_step_runs_after_a_start_until_another_host_has_checked_the_directory() {
+    let world = World::new(12);
+    let _peers = [2, 3].map(|id| world.start(config(id)));
+    let first = Machine::start(&world, Steps::Hang);
+    world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
+    for id in [1, 2, 3] {
+        world.crash(id);
+    }
+
+    let first = Machine::start(&world, Steps::End);
+    assert_eq!(first.attempts(), 0);
+    assert_has(world.part(&first.host, "sagas").warnings.concat(), "no step runs");
+
+    let _witness = world.start(config(2));
+    world.pass(12);
+    assert_eq!(first.attempts(), 1);
+    assert!(!world.part(&first.host, "sagas").warnings.concat().contains("no step runs"));
 }
 
 #[test]
@@ -175,7 +194,7 @@ fn the_newest_directory_still_works_after_an_old_copy_was_refused() {
 #[test]
 fn a_restore_parks_the_open_sagas_although_its_first_start_is_interrupted() {
     let world = World::new(5);
-    let _former = [2, 3].map(|id| world.start(first_config(id)));
+    let _former = [2, 3].map(|id| world.start(config(id)));
     let first = Machine::start(&world, Steps::Hang);
     world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
     let mut file = Vec::new();
@@ -191,7 +210,7 @@ fn a_restore_parks_the_open_sagas_although_its_first_start_is_interrupted() {
 
     // The backup is imported, but no executor has seen it.
     let host = world.start(config(1));
-    let kind = Kind { name: "sagas", members: Members::Local };
+    let kind = Kind::new("sagas", Members::Local);
     drop(world.time.run(host.open_part("sagas", kind)).unwrap());
     assert_eq!(world.disk(1, "sagas").content("RECOVERING").unwrap(), b"");
     world.crash(1);
@@ -210,7 +229,7 @@ fn a_restore_parks_the_open_sagas_although_its_first_start_is_interrupted() {
 #[test]
 fn a_host_is_removed_only_after_its_sagas_and_then_starts_none() {
     let world = World::new(8);
-    let peers = [2, 3].map(|id| world.start(first_config(id)));
+    let peers = [2, 3].map(|id| world.start(config(id)));
     let first = Machine::start(&world, Steps::Hang);
     world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
     assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "1 open sagas");
@@ -233,7 +252,7 @@ fn a_host_is_removed_only_after_its_sagas_and_then_starts_none() {
 #[test]
 fn a_host_whose_sagas_have_failed_is_not_removed_without_force() {
     let world = World::new(10);
-    let peers = [2, 3].map(|id| world.start(first_config(id)));
+    let peers = [2, 3].map(|id| world.start(config(id)));
     let first = Machine::start(&world, Steps::Hang);
     world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
 
@@ -248,7 +267,7 @@ fn a_host_whose_sagas_have_failed_is_not_removed_without_force() {
 fn a_host_on_an_old_or_empty_directory_of_sagas_is_not_removed_without_force() {
     for is_empty in [false, true] {
         let world = World::new(11);
-        let peers = [2, 3].map(|id| world.start(first_config(id)));
+        let peers = [2, 3].map(|id| world.start(config(id)));
         let _before = Machine::start(&world, Steps::Hang);
         world.crash(1);
         let copy = if is_empty { BTreeMap::new() } else { files_of(&world.disk(1, "sagas")) };
@@ -269,7 +288,7 @@ fn a_host_on_an_old_or_empty_directory_of_sagas_is_not_removed_without_force() {
 #[test]
 fn the_status_shows_failing_steps_and_a_reached_limit() {
     let world = World::new(9);
-    let _peers = [2, 3].map(|id| world.start(first_config(id)));
+    let _peers = [2, 3].map(|id| world.start(config(id)));
     let host = world.start(config(1));
     let mut settings = trips();
     settings.max_open = 1;
@@ -290,7 +309,7 @@ fn a_function_sleeps_across_a_crash_of_its_host() {
     use quorate_transactions::workflow::{Functions, Saga, State, Workflows};
 
     let world = World::new(7);
-    let _peers = [2, 3].map(|id| world.start(first_config(id)));
+    let _peers = [2, 3].map(|id| world.start(config(id)));
     let nap = async |saga: Saga, seconds: u64| {
         saga.sleep(std::time::Duration::from_secs(seconds)).await;
         Ok(())
@@ -306,49 +325,4 @@ fn a_function_sleeps_across_a_crash_of_its_host() {
         assert_eq!(world.time.run(saga.status()).unwrap().state, state);
         world.crash(1);
     }
-}
-
-#[derive(Clone, Default, Deserialize, Serialize)]
-struct Nothing;
-
-impl StateMachine for Nothing {
-    type Command = ();
-    type Answer = ();
-
-    fn apply(&mut self, (): ()) {}
-}
-
-#[test]
-fn a_main_part_does_not_vouch_for_the_empty_directory_of_sagas() {
-    let world = World::new(7);
-    let start = |id| {
-        let mut config = first_config(id);
-        config.main_part = Some("main".to_owned());
-        let host = world.start(config);
-        world.time.run(Node::<Nothing>::on(&host, "main")).unwrap();
-        host
-    };
-    let open_sagas = |host: &Host| {
-        let act = |_| async { Ok::<_, StepError>(Bytes::new()) };
-        let sagas = world.time.run(Sagas::on(host, "sagas", trips(), act)).unwrap();
-        world.pass(12);
-        sagas
-    };
-
-    let hosts = [1, 2, 3].map(start);
-    let sagas = open_sagas(&hosts[0]);
-    world.time.run(sagas.start(SagaId(1), "trip", "")).unwrap();
-
-    // The main part still has the identity of the cluster, but only the peers know of the sagas.
-    world.lose(1, &["_host", "sagas"]);
-    world.crash(2);
-    world.crash(3);
-    let host = start(1);
-    let sagas = open_sagas(&host);
-    assert_has(world.part(&host, "sagas").reason.unwrap(), "needs a majority");
-
-    let _second = start(2);
-    world.pass(12);
-    assert_has(world.part(&host, "sagas").reason.unwrap(), "had the only copy of its data");
-    assert!(world.time.run(sagas.start(SagaId(1), "trip", "")).is_err());
 }

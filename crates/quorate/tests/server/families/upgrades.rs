@@ -10,7 +10,7 @@ use quorate_crdt::OrSet;
 use serde::{Deserialize, Serialize};
 
 use super::assert_has;
-use crate::server::world::{World, first_config};
+use crate::server::world::{World, config};
 
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 struct Old {
@@ -50,7 +50,7 @@ fn start_with(world: &World, id: u64, table: &str) -> Host {
     let file = tempfile::NamedTempFile::new().unwrap();
     let head = "node = 1\ndata = 'data'\npeers = { 1 = '127.0.0.1:1' }";
     std::fs::write(&file, format!("{head}\n[parts.part]\n{table}")).unwrap();
-    let mut config = first_config(id);
+    let mut config = config(id);
     config.parts = HostConfig::from_file(&file).unwrap().parts;
     world.start(config)
 }

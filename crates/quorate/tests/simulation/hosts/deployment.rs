@@ -17,7 +17,7 @@ use quorate_transport::any_runtime::AnyRuntime;
 use super::ledger::{Acknowledged, Ledger};
 use super::service::Handle;
 use super::{HOSTS, PARTS};
-use crate::server::world::{World, config};
+use crate::server::world::{Operator, World, config};
 
 pub(super) struct Deployment {
     pub(super) world: World,
@@ -25,8 +25,6 @@ pub(super) struct Deployment {
     pub(super) ledger: Arc<Mutex<Ledger>>,
     pub(super) backups: Arc<Mutex<Vec<Backup>>>,
     pub(super) trace: Vec<String>,
-    pub(super) bootstrap: bool,
-    pub(super) main_part: Option<&'static str>,
     /// The parts that the program of each machine opens.
     pub(super) programs: BTreeMap<u64, Vec<&'static str>>,
     pub(super) processes: BTreeMap<u64, Arc<Mutex<Process>>>,
@@ -73,8 +71,6 @@ impl Deployment {
             ledger: Arc::new(Mutex::new(ledger)),
             backups: Arc::default(),
             trace: Vec::new(),
-            bootstrap: false,
-            main_part: None,
             programs: BTreeMap::new(),
             processes: BTreeMap::new(),
             has_transport,
@@ -102,8 +98,9 @@ impl Deployment {
         }
         let process = Arc::clone(self.processes.entry(id).or_default());
         let client = self.client(id);
+        let operator = self.world.operator();
         self.world.network.runtime(NodeId(id)).spawn(async move {
-            let started = run_program(builder, &parts, &process, client).await;
+            let started = run_program(builder, &parts, &process, client, operator).await;
             process.lock().start_error = started.err().map(|error| format!("{error:?}"));
         });
     }
@@ -209,10 +206,7 @@ impl Deployment {
     }
 
     fn builder(&self, id: u64) -> HostBuilder {
-        let mut config = config(id);
-        config.bootstrap = self.bootstrap;
-        config.main_part = self.main_part.map(str::to_owned);
-        self.world.builder(config)
+        self.world.builder(config(id))
     }
 
     fn client(&self, host: u64) -> Client {
@@ -301,8 +295,10 @@ async fn run_program(
     parts: &[&'static str],
     process: &Mutex<Process>,
     client: Client,
+    operator: Operator,
 ) -> Result<(), BoxError> {
     let host = builder.start().await?;
+    client.runtime.spawn(operator.found(host.clone()));
     process.lock().host = Some(host.clone());
     for part in parts {
         let handle = Handle::open(&host, part).await?;

@@ -43,10 +43,7 @@ impl Deployment {
 
     /// All hosts run for a while without the volumes of one part.
     pub(super) fn unmount_part(&mut self) {
-        // With `bootstrap`, an empty main part begins anew, as a standalone handle does.
-        let begins_anew = self.main_part.filter(|_| self.bootstrap);
-        let parts = Vec::from_iter(PARTS.into_iter().filter(|part| Some(*part) != begins_anew));
-        let part = self.pick(&parts);
+        let part = self.pick(&PARTS);
         let volumes = HOSTS.map(|id| (id, self.world.disk(id, part)));
         self.restart_all(|deployment| {
             deployment.note(format!("`{part}` is unmounted"));

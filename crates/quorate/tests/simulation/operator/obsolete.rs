@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use quorate::quorate_core::{Storage as _, WriteId};
-use quorate::{Config, NodeId, StopError, simulated};
+use quorate::simulated::NodeConfig;
+use quorate::{NodeId, StopError, simulated};
 
 use super::super::SEEDS;
 use super::super::cluster::SameStates;
@@ -77,7 +78,7 @@ impl Operator {
         self.expect_stop_of(third)?;
         self.empty(first)?;
         self.empty(second)?;
-        let config = Config::new(first, "", [(first, first)]);
+        let config = NodeConfig::new(first, "", [(first, first)]);
         let records = simulated::restore(&config, &backup, self.random.next_u64())?;
         let storage = open_log(self.world.disk(first), 0)?;
         for (write, record) in (1..).map(WriteId).zip(records) {

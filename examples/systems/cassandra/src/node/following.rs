@@ -102,7 +102,10 @@ impl Node {
 
     pub(super) async fn fetch_newer(&self) {
         for id in self.heard_peers() {
-            if !self.has_newer_metadata(id) {
+            // The host of an empty node can join only the cluster of one of its peers.
+            let is_usable =
+                self.metadata().is_ok() || self.consensus.config.peers.contains_key(&id);
+            if !is_usable || !self.has_newer_metadata(id) {
                 continue;
             }
             let fetching = self.call_peer(id, Call::Fetch, self.acceptable_pause());

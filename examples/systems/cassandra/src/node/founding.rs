@@ -32,6 +32,9 @@ impl Node {
     async fn keep_founding(&self) -> Result<(), Failure> {
         let founders = &self.identity.founders;
         let is_upgraded = !find_stores(&self.data, founders)?.is_empty();
+
+        // This node may have lost its directory. The members of its cluster call it meanwhile.
+        sleep(self.consensus.config.election_timeout.start).await;
         loop {
             sleep(TICK).await;
             if let Err(obstacle) = self.require_new_cluster(is_upgraded).await {
@@ -70,13 +73,30 @@ impl Node {
         if self.founder.get().is_none() {
             self.set_obstacle("waiting for the first election".to_owned());
         }
+        self.require_empty_peers()?;
+        self.consensus.host.init().await.map_err(|error| format!("{CANNOT_FOUND}: {error}"))?;
+
         let committed = self.consensus.raft().read(Register::metadata).await;
-        let committed = committed.map_err(|error| format!("cannot found the cluster: {error}"))?;
-        let has_metadata = |id| self.read_card(id, |card| card.version.is_some()) == Some(true);
-        if committed.is_some() || self.heard_peers().into_iter().any(has_metadata) {
-            return Err("fetching the schema".to_owned());
+        let committed = committed.map_err(|error| format!("{CANNOT_FOUND}: {error}"))?;
+        if committed.is_some() {
+            return Err(FETCHING.to_owned());
         }
-        Ok(())
+        self.require_empty_peers()
+    }
+
+    fn require_empty_peers(&self) -> Result<(), String> {
+        let mut members = self.heard_peers();
+        members.retain(|id| self.read_card(*id, |card| card.version.is_some()) == Some(true));
+        if members.is_empty() {
+            return Ok(());
+        }
+        if members.iter().any(|id| self.consensus.config.peers.contains_key(id)) {
+            return Err(FETCHING.to_owned());
+        }
+        Err(format!(
+            "the cluster runs at {}, which --peers lacks: empty the directory, and pass --seed",
+            list(members)
+        ))
     }
 
     /// Reads all old logs, so that a corrupt one is found before anything is imported.
@@ -139,3 +159,6 @@ impl Node {
         Ok(())
     }
 }
+
+const CANNOT_FOUND: &str = "cannot found the cluster";
+const FETCHING: &str = "fetching the schema";

@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Node, RETRY_PAUSE, list};
 use crate::consensus::Register;
-use crate::metadata::{Metadata, Phase};
+use crate::metadata::{Member, Metadata, Phase};
 
 impl Node {
     /// Each step can be repeated, so the next round or the next leader continues after a failure.
@@ -98,12 +98,19 @@ impl Node {
 
         // A node that has just joined may not be linked with a leader that has just left.
         let answers = |id: NodeId| self.is_up(id) || (self.is_gone() && self.is_heard(id));
-        for id in metadata.members_that(Phase::votes) {
-            let address = &metadata.members[&id].addresses.peers;
-            let is_listed =
-                status.membership.contains(id) && status.addresses.get(&id) == Some(address);
-            if id != self.id && !is_listed && answers(id) {
-                raft.add(id, address).await?;
+        for id in metadata.members_that(Phase::is_alive).into_iter().filter(|id| *id != self.id) {
+            let Member { addresses, phase, .. } = &metadata.members[&id];
+            let is_listed = status.membership.contains(id)
+                && status.addresses.get(&id) == Some(&addresses.peers);
+            let is_voter =
+                status.membership.is_voter(id) || status.membership.promote.contains(&id);
+
+            if phase.votes() && !(is_listed && is_voter) && answers(id) {
+                raft.add(id, &addresses.peers).await?;
+            } else if !phase.votes() && !is_listed && self.is_heard(id) {
+                // The store of a joining node connects only once its host is listed. This fails
+                // while a dead node has the same address, which the next step removes.
+                _ = raft.add_reader(id, &addresses.peers).await;
             }
         }
 

@@ -80,7 +80,11 @@ impl Node {
         _ = timeout(self.consensus.config.election_timeout.end * 2, confirming).await;
 
         while !self.is_gone() {
-            self.is_serving.send_replace(!self.is_outvoted());
+            let is_outvoted = self.is_outvoted();
+            if is_outvoted && self.metadata()?.members.len() == 1 {
+                return Err(format!("this node {CONFLICT}").into());
+            }
+            self.is_serving.send_replace(!is_outvoted);
             sleep(TICK).await;
         }
         Ok(())

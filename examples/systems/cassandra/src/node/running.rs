@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
-use quorate::{Config, CustomPart, Host};
+use quorate::{CustomPart, Host};
 use quorate_partitioning::hash::CassandraMurmur3;
-use quorate_systems::{Buffers, Failure, Site, accept, start_host, with_causes};
+use quorate_systems::{Buffers, Failure, Site, accept, with_causes};
 use quorate_transport::rpc;
 use quorate_transport::tcp::Tcp;
 use tokio::sync::{Semaphore, broadcast, watch};
@@ -25,7 +25,7 @@ use super::lost_writes::LostWrites;
 use super::{Node, administration};
 use crate::arguments::Options;
 use crate::call::Card;
-use crate::consensus::{Consensus, raft_config};
+use crate::consensus::{Consensus, accept_lost_log};
 use crate::directory::{Identity, ROWS};
 use crate::faults::{self, Links};
 use crate::message::{REDIAL_PAUSE_MAX, tune_calls};
@@ -54,9 +54,10 @@ impl Running {
         origin: Origin,
         options: Options,
     ) -> Result<Self, Failure> {
-        let raft = raft_config(&site.config, &options, origin.metadata.as_deref());
-        let host = start_host(site.host_config(&raft)).await?;
-        let started = Self::start_on(&host, site, origin, options, raft).await;
+        site.consume_flag("--accept-lost-records", options.accept_lost_records)?;
+        accept_lost_log(&site)?;
+        let host = site.start_host().await?;
+        let started = Self::start_on(&host, site, origin, options).await;
         if started.is_err() {
             host.stop().await;
         }
@@ -68,14 +69,13 @@ impl Running {
         site: Site,
         origin: Origin,
         options: Options,
-        raft: Config,
     ) -> Result<Self, Failure> {
         // `rows` comes first, because without it the host would let `quorate add` change Raft.
         let node_slot = Arc::default();
         let parts = Parts {
             rows: CustomPart::on(host, ROWS, RowsPart(Arc::clone(&node_slot))).await?,
             store: open_store(&site, &origin.identity, &options).await?,
-            consensus: Consensus::start(host, raft).await?,
+            consensus: Consensus::start(host, &site).await?,
         };
         let (node, store) = assemble(&site, origin, options, parts)?;
         let node = Arc::new(node);
@@ -85,7 +85,7 @@ impl Running {
 
         let mut tasks = JoinSet::new();
         if node.options.faults {
-            tasks.spawn(faults::follow_files(Arc::clone(&node), site.config.data));
+            tasks.spawn(faults::follow_files(Arc::clone(&node), site.data));
         }
         tasks.spawn(store.run(node.links.clone()));
         tasks.spawn(maintain(Arc::clone(&node)));
@@ -155,7 +155,7 @@ async fn open_store(
     let mut config = store_config(site.config.node, identity.founders.clone(), options);
     // An emptied founder must not take the founders for the present members.
     config.is_joining = true;
-    let data = site.config.data.clone();
+    let data = site.data.clone();
     let options = options.clone();
     spawn_blocking(move || Opened::new(&data, config, &options)).await?
 }
@@ -174,7 +174,7 @@ fn assemble(
         id: own.id,
         address: own.addresses.clients,
         replica: Arc::clone(&store.replica),
-        lost_writes: LostWrites::load(&site.config.data)?,
+        lost_writes: LostWrites::load(&site.data)?,
         consensus,
         links: Links::new(connect(&rows, &identity)?),
         options,
@@ -183,7 +183,7 @@ fn assemble(
         buffers: Buffers::default(),
         counters: Mutex::default(),
         scans: Semaphore::new(SCANS_MAX),
-        data: site.config.data.clone(),
+        data: site.data.clone(),
         identity,
         own,
         part: rows,

@@ -4,20 +4,22 @@
 //! The host does this for its own backups. A snapshot of `etcdctl` is needed only at the first
 //! member, so the others cannot confirm it as hosts do, and this module adds them.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufReader, Read};
 use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate::coordination::{Failed, Store};
-use quorate::{Config, Node, NodeId};
+use quorate::coordination::{ConsistentCore, Failed, Store};
+use quorate::host::Founding;
+use quorate::{Host, Node, NodeId};
 use quorate_systems::{Failure, Site, System, cannot_restore, check_backup, check_recovery, say};
 use quorate_wal::data_dir::DataDir;
 use tracing::warn;
 
 use crate::Arguments;
-use crate::member::{COMMAND_BYTES_MAX, Member, REQUEST_TIMEOUT};
+use crate::member::{Member, PART};
 use crate::services::{members, snapshot};
 
 /// The file of `--restore`.
@@ -59,46 +61,43 @@ impl<'a> Backup<'a> {
         site.check_empty()?;
 
         let config = &mut site.config;
-        config.founders.clear();
+        config.founding = Founding::Never;
         if config.peers.keys().next() != Some(&config.node) {
             let id = config.node.0;
             warn!("member {id:x} gets the snapshot from the lowest id, which needs --restore too");
             return Ok(());
         }
-        restore_snapshot(config, file).map_err(|error| {
-            _ = fs::remove_file(config.data.join(MARK));
+        restore_snapshot(site, file).map_err(|error| {
+            _ = fs::remove_file(site.data.join(MARK));
             cannot_restore(file, &*error)
         })
     }
 }
 
 /// Makes the directory of a stopped member the origin of a new cluster.
-pub(super) async fn recover(config: &Config) -> Result<(), Failure> {
-    let mut as_member = config.clone();
-    as_member.founders.clear();
-    as_member.creates_directory = false;
-    as_member.max_command_bytes = COMMAND_BYTES_MAX;
-    as_member.request_timeout = REQUEST_TIMEOUT;
-    check_recovery::<Store>(&as_member, "member").await?;
+pub(super) async fn recover(site: &mut Site) -> Result<(), Failure> {
+    let open = async |host: &Host| Ok(ConsistentCore::on(host, PART).await?.node().clone());
+    check_recovery(site, "member", open).await?;
 
-    let mark = config.data.join(MARK);
-    DataDir::create(&config.data)?.replace(MARK, b"")?;
-    quorate::recover_alone(config).inspect_err(|_| _ = fs::remove_file(&mark))?;
+    let mark = site.data.join(MARK);
+    DataDir::create(&site.data)?.replace(MARK, b"")?;
+    quorate::recover_alone(&site.repair_config()).inspect_err(|_| _ = fs::remove_file(&mark))?;
     say("recovered: start this member as usual, and the others with --join and empty directories");
     Ok(())
 }
 
 /// After a restore or a recovery, waits until all peers vote. A restart continues this.
-pub(super) async fn add_peers(member: &Member, config: &Config) {
-    let mark = config.data.join(MARK);
+pub(super) async fn add_peers(member: &Member, data: &Path, peers: &BTreeMap<NodeId, String>) {
+    let mark = data.join(MARK);
     if !mark.exists() {
         return;
     }
     let name = &member.settings.name;
     warn!("{name}: serves once all --peers have joined with empty directories");
-    let additions = config.peers.iter().map(|(id, address)| async move {
+    let additions = peers.iter().map(|(id, address)| async move {
         while let Err(error) = add_peer(member.node(), *id, address).await {
-            warn!("{name}: cannot add the member {:x} yet: {error}", id.0);
+            let reason = member.node().health().await.reason.unwrap_or_else(|| error.to_string());
+            warn!("{name}: cannot add the member {:x} yet: {reason}", id.0);
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     });
@@ -126,10 +125,10 @@ fn open_snapshot(file: &Path) -> Result<impl Read + use<>, Failure> {
     Ok(BufReader::new(snapshot::file::open(File::open(file)?)?))
 }
 
-fn restore_snapshot(config: &Config, file: &Path) -> Result<(), Failure> {
+fn restore_snapshot(site: &Site, file: &Path) -> Result<(), Failure> {
     let backup = open_snapshot(file)?;
-    DataDir::create(&config.data)?.replace(MARK, b"")?;
-    quorate::coordination::restore_with_leases(config, backup)?;
+    DataDir::create(&site.data)?.replace(MARK, b"")?;
+    quorate::coordination::restore_with_leases(&site.repair_config(), backup)?;
     Ok(())
 }
 

@@ -12,26 +12,22 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate::{Config, Node, NodeId, StartError};
+use quorate::{Node, NodeId, StartError};
 use quorate_replication::quorate_wal::Directory;
-use quorate_systems::{Failure, check_recovery, say};
+use quorate_systems::{Failure, Site, check_recovery, say};
 
 use super::hosting::stored_logs;
 use super::logs_directory;
-use super::startup::catalog_config;
+use super::startup::open_catalog;
 use crate::catalog::{Catalog, Command, LogId, Topology};
 use crate::errors::message_of;
 
-pub(crate) async fn recover(config: Config) -> Result<(), Failure> {
-    let data = config.data.clone();
-    let mut config = catalog_config(config);
-    config.founders.clear();
-    config.creates_directory = false;
-
+pub(crate) async fn recover(mut site: Site) -> Result<(), Failure> {
+    let data = site.data.clone();
     let staged = data.join(STAGED);
     let mut former = None;
     if !staged.exists() {
-        let logs = match check_recovery::<Catalog>(&config, "broker").await? {
+        let logs = match check_recovery(&mut site, "broker", open_catalog).await? {
             Some(identity) => logs_directory(&data, identity.0),
             None => only_logs_directory(&data)?,
         };
@@ -40,7 +36,7 @@ pub(crate) async fn recover(config: Config) -> Result<(), Failure> {
         former = Some(logs);
     }
 
-    if let Err(error) = quorate::recover_alone(&config) {
+    if let Err(error) = quorate::recover_alone(&site.repair_config()) {
         // These errors precede any change, so the broker can still return to its cluster.
         if let (StartError::NoData { .. } | StartError::Open { .. }, Some(logs)) = (&error, former)
         {
@@ -49,11 +45,10 @@ pub(crate) async fn recover(config: Config) -> Result<(), Failure> {
         return Err(error.into());
     }
 
-    let survivor = config.node;
     let stored = stored_logs(&staged)?;
-    let node = Node::start(config).await?;
-    let identity = recover_catalog(&node, survivor, stored).await;
-    node.stop().await;
+    let host = site.start_host().await?;
+    let identity = recover_catalog(&open_catalog(&host).await?, host.node(), stored).await;
+    host.stop().await;
     rename(&data, &staged, &logs_directory(&data, identity?))?;
     say("recovered: start this broker without --recover, and then the others with empty \
          directories and --join --bootstrap HOST:PORT");

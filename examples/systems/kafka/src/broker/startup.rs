@@ -9,8 +9,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use quorate::{Config, CustomPart, Host, Node, NodeId, Reason, Status, StopError};
-use quorate_systems::{Buffers, Failure, Site, accept, start_host, with_causes};
+use quorate::{Config, CustomPart, Host, Node, NodeId, Reason, StartError, Status, StopError};
+use quorate_systems::{Buffers, Failure, Site, accept, with_causes};
 use quorate_transport::Multiplexer;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -34,6 +34,7 @@ pub(crate) struct Starting {
     data: PathBuf,
     /// The address by which peers know this broker.
     peer: Endpoint,
+    config: Config,
     requires_tls: bool,
     listener: Option<TcpListener>,
     host: Host,
@@ -52,18 +53,16 @@ impl Starting {
             None => site.reachable_address()?.parse()?,
         };
         let peer: Endpoint = site.config.peers[&id].parse()?;
-        let data = site.config.data.clone();
+        let data = site.data.clone();
         recovery::check_finished(&data)?;
-
-        let catalog = catalog_config(site.config.clone());
-        let host = start_host(site.host_config(&catalog)).await?;
+        site.consume_flag("--take-over", !options.take_over.is_empty())?;
+        let host = site.start_host().await?;
 
         // The partitions come first, because without them `quorate add` would change only Raft.
         let serving = Arc::default();
         let part = CustomPart::on(&host, PARTITIONS, PartitionsPart(Arc::clone(&serving))).await?;
-        let tune = |config: &mut Config| config.max_command_bytes = COMMAND_BYTES_MAX;
-        let node = Node::on_with(&host, CATALOG, tune).await?;
-        let set_aside = catalog.data.join("set-aside-1");
+        let node = open_catalog(&host).await?;
+        let set_aside = data.join(CATALOG).join("set-aside-1");
         if set_aside.exists() {
             // Only the catalog is rebuilt. The old partitions would still count as in sync.
             host.stop().await;
@@ -77,6 +76,7 @@ impl Starting {
             data,
             peer,
             requires_tls: site.requires_tls(),
+            config: site.config,
             listener: Some(site.listener),
             host,
             part,
@@ -126,7 +126,7 @@ impl Starting {
 
     async fn assemble(&mut self) -> Result<Arc<Broker>, Failure> {
         if let Some(bootstrap) = &self.options.bootstrap {
-            admin::join(&self.node, &self.peer, bootstrap).await?;
+            admin::join(&self.node, &self.config, &self.peer, bootstrap).await?;
         }
         let topology = self.read_topology().await?;
         let status = self.node.status().await?;
@@ -227,11 +227,8 @@ impl Starting {
     }
 }
 
-/// Turns the configuration of a site into that of its node.
-pub(super) fn catalog_config(mut config: Config) -> Config {
-    config.data.push(CATALOG);
-    config.max_command_bytes = COMMAND_BYTES_MAX;
-    config
+pub(super) async fn open_catalog(host: &Host) -> Result<Node<Catalog>, StartError> {
+    Node::on_with(host, CATALOG, |tuning| tuning.max_command_bytes = COMMAND_BYTES_MAX).await
 }
 
 fn explain_stop(id: NodeId, data: &Path, stopped: Result<(), StopError>) -> Result<(), Failure> {
@@ -253,8 +250,8 @@ fn remedy(status: &Status) -> String {
     let is_ignored =
         status.peer_problems.iter().any(|it| matches!(it.reason, Reason::NotAdded { .. }));
     let is_unlisted = status.identity.is_some() && status.membership.is_empty();
-    if is_ignored || is_unlisted {
-        format!("to add this broker, {JOIN}")
+    if is_ignored || is_unlisted || status.identity.is_none() {
+        format!("to add this broker to a running cluster, {JOIN}")
     } else {
         recovery::REMEDY.to_owned()
     }

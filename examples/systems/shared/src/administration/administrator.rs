@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::host::{HostStatus, MemberChange};
+use quorate::host::{HostStatus, Init, MemberChange};
 use quorate::internal::{AdminClient, Security, Selection};
 use quorate::{NodeId, TlsConfig};
 
@@ -24,6 +24,11 @@ impl Administrator {
         let security = tls.map(|tls| Security::load(tls, &[])).transpose()?.unwrap_or_default();
         let addresses = [cluster.peer_address(id).to_string()];
         Ok(Self(AdminClient::connect(&addresses, &security, None, TIMEOUT).await?))
+    }
+
+    /// `quorate init`.
+    pub async fn init(&self) -> Result<Init, Failure> {
+        Ok(self.0.init().await?)
     }
 
     /// `quorate status`.

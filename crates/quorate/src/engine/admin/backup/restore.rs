@@ -14,7 +14,7 @@ use super::format::{HEAD_BYTES, is_sharded};
 use super::staged::StagedWriter;
 use super::{BackupError, BackupInfo, Blocks};
 use crate::engine::admin::offline;
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::StartError;
 use crate::engine::protocol::entry::Entry;
 use crate::engine::protocol::header::{Header, Label};
@@ -24,6 +24,8 @@ use crate::engine::server::directory;
 use crate::engine::state::disk::after_marker;
 use crate::engine::state::machine::Machine;
 use crate::engine::values::encode_value;
+use crate::server::StoppedHost;
+use crate::server::config::MAIN;
 
 /// Reads all of a backup, and checks that it is whole. Needs about 1 MiB of memory. Does not check
 /// that a certain program can read the state.
@@ -47,23 +49,21 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 }
 
 /// Makes the empty directory of this node a cluster of one, with the state in a backup. Then start
-/// this node, and [add](crate::Node::add) others with empty directories and no initial members.
+/// this node, and [add](crate::Node::add) others with empty directories.
 ///
 /// The cluster gets a new identity, and has none of the old members. Former clients get
 /// [`OtherCluster`](crate::ClientError::OtherCluster). The state learns of the restore by
 /// [`after_restore`](crate::StateMachine::after_restore).
 ///
-/// If a majority of the former members still works, it has newer writes than the backup. It then
-/// continues, and this node ends with [`Yielded`](crate::StopError::Yielded). Former members that
-/// have had no leader for five election timeouts end with [`Replaced`](crate::StopError::Replaced).
-/// To replace a working cluster, call [`force_restore`].
+/// Stop the former members first, and empty their directories. They belong to another cluster from
+/// now on, and this node serves nothing while most of its peers do.
 ///
 /// The whole backup is verified before the log is written, so `source` may be a pipe. A state in
 /// memory is read into memory. The backup of a state on disk is copied into the directory, and the
 /// next start moves it into the store, so the disk needs room for both.
 ///
 /// The backup of a sharded cluster is restored like a state on disk, and `Shards::start` opens the
-/// directory. The new cluster and the former one ignore each other, so stop the former one first.
+/// directory.
 ///
 /// # Errors
 ///
@@ -86,36 +86,45 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 ///     Ok(node)
 /// }
 /// ```
-pub fn restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
-    restore_with(config, source, None, Identity::tentative_successor)
+pub fn restore(config: &crate::Config, source: impl Read) -> Result<BackupInfo, BackupError> {
+    restore_main(config, |node| restore_node(node, source))
 }
 
-/// Like [`restore`], but each former member that reaches this node ends with
-/// [`Replaced`](crate::StopError::Replaced), even one of a working majority. Its files stay.
-///
-/// # Errors
-///
-/// As for `restore`.
-pub fn force_restore(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
-    restore_with(config, source, None, Identity::successor)
+/// Lets `restore` fill the part `main`, and gives its host a cluster.
+pub(crate) fn restore_main(
+    config: &crate::Config,
+    restore: impl FnOnce(&NodeConfig) -> Result<BackupInfo, BackupError>,
+) -> Result<BackupInfo, BackupError> {
+    let node = NodeConfig::of_stopped_part(config, MAIN)?;
+    let info = restore(&node)?;
+
+    let established = StoppedHost::open(config).and_then(StoppedHost::establish);
+    established
+        .map_err(|error| BackupError::Unfinished { path: node.data, source: error.into() })?;
+    Ok(info)
 }
 
-/// Like [`restore`], and the state applies `command` just before `after_restore`.
+/// Like `restore`, for the directory of any part.
+#[doc(hidden)]
+pub fn restore_node(config: &NodeConfig, source: impl Read) -> Result<BackupInfo, BackupError> {
+    restore_with(config, source, None)
+}
+
+/// Like `restore_node`, and the state applies `command` just before `after_restore`.
 #[cfg_attr(not(feature = "coordination"), expect(dead_code, reason = "it has no other user"))]
 pub(crate) fn restore_after<S: Machine>(
-    config: &Config,
+    config: &NodeConfig,
     source: impl Read,
     command: &S::Command,
 ) -> Result<BackupInfo, BackupError> {
     let command = encode_value(command).map_err(|reason| BackupError::Unreadable { reason })?;
-    restore_with(config, source, Some(command), Identity::tentative_successor)
+    restore_with(config, source, Some(command))
 }
 
 fn restore_with(
-    config: &Config,
+    config: &NodeConfig,
     mut source: impl Read,
     command: Option<Bytes>,
-    succeed: fn(&Identity, u64, Option<u64>) -> Identity,
 ) -> Result<BackupInfo, BackupError> {
     check_empty(config)?;
     let mut head = Vec::new();
@@ -131,7 +140,7 @@ fn restore_with(
         Ok(())
     };
     let runtime = config.runtime();
-    let succeed = |former: &Identity| succeed(former, runtime.random(), None);
+    let succeed = |former: &Identity| former.tentative_successor(runtime.random(), None);
     let (info, mut records) =
         restored_records(config, source, || runtime.time_since_1970(), succeed, keep_piece)?;
     if let Some(command) = command
@@ -175,7 +184,7 @@ fn prepend(command: Bytes, sender: u64, entries: &mut Vec<RaftEntry>) {
 ///
 /// For a state on disk, the log has only a marker, and `keep` gets all chunks of the backup.
 pub(crate) fn restored_records(
-    config: &Config,
+    config: &NodeConfig,
     source: impl Read,
     clock: impl FnOnce() -> Duration,
     succeed: impl FnOnce(&Identity) -> Identity,
@@ -208,7 +217,7 @@ pub(crate) fn restored_records(
     Ok((info, records))
 }
 
-pub(super) fn check_empty(config: &Config) -> Result<(), BackupError> {
+pub(super) fn check_empty(config: &NodeConfig) -> Result<(), BackupError> {
     directory::check_node(config)?;
     if directory::has_log(config)?
         || directory::is_sharded(config)?
@@ -221,7 +230,7 @@ pub(super) fn check_empty(config: &Config) -> Result<(), BackupError> {
 
 /// Appends `piece` to the copy of a backup in the directory, which it creates first.
 pub(super) fn keep(
-    config: &Config,
+    config: &NodeConfig,
     copy: Option<StagedWriter>,
     piece: &[u8],
 ) -> Result<StagedWriter, BackupError> {
@@ -233,7 +242,7 @@ pub(super) fn keep(
 /// Returns the log of a node that is alone after the entry `last`, or `None` if the snapshot is
 /// invalid. The log continues at that index, so the floor of the deduplication table stays valid.
 fn records_of(
-    config: &Config,
+    config: &NodeConfig,
     last: LogId,
     mut snapshot: Bytes,
     micros: u64,

@@ -11,8 +11,9 @@ use quorate_consensus::LogId;
 use super::format::{BLOCK_BYTES_MAX, SHARDED_VERSION, encode_block, encode_head};
 use super::restore::{check_empty, keep};
 use super::{Backup, BackupError, BackupInfo, Blocks, StagedReader};
+use crate::engine::config::NodeConfig;
 use crate::engine::server::directory;
-use crate::{ClientError, ClusterId, Config, StartError};
+use crate::{ClientError, ClusterId, StartError};
 
 /// The content of the backup that a restore has left in the directory.
 pub struct StagedBackup(Blocks<StagedReader>);
@@ -28,7 +29,7 @@ struct Framer {
 
 /// Returns the backup of the cluster `identity` with `content`.
 pub(crate) async fn sharded_backup(
-    config: &Config,
+    config: &NodeConfig,
     identity: u64,
     content: BoxStream<'static, Result<Bytes, ClientError>>,
 ) -> Result<Backup, BackupError> {
@@ -47,7 +48,7 @@ pub(crate) async fn sharded_backup(
 }
 
 /// Verifies a backup, and copies it into the empty directory for the next start.
-pub(super) fn stage(config: &Config, source: impl Read) -> Result<BackupInfo, BackupError> {
+pub(super) fn stage(config: &NodeConfig, source: impl Read) -> Result<BackupInfo, BackupError> {
     let mut blocks = Blocks::open(source)?;
     let mut copy = keep(config, None, &blocks.piece)?;
     while blocks.next_block()?.is_some() {
@@ -80,13 +81,13 @@ pub(super) fn stage(config: &Config, source: impl Read) -> Result<BackupInfo, Ba
 #[doc(hidden)]
 impl StagedBackup {
     /// Returns `None` if no restore is pending.
-    pub fn open(config: &Config) -> Result<Option<Self>, BackupError> {
+    pub fn open(config: &NodeConfig) -> Result<Option<Self>, BackupError> {
         let Some(reader) = StagedReader::open(config)? else { return Ok(None) };
         Ok(Some(Self(Blocks::open(reader)?)))
     }
 
     /// Deletes the backup, once the store has committed all of it.
-    pub fn remove(config: &Config) -> Result<(), StartError> {
+    pub fn remove(config: &NodeConfig) -> Result<(), StartError> {
         directory::remove_restored(config)
     }
 

@@ -7,8 +7,9 @@ use quorate_wal::Directory;
 use quorate_wal::disk::DirectoryFile;
 
 use super::file::{is_partial_name, partial_name};
+use crate::StartError;
+use crate::engine::config::NodeConfig;
 use crate::engine::server::directory::RESTORED;
-use crate::{Config, StartError};
 
 /// Dropping an unfinished copy deletes it.
 pub(super) struct StagedWriter {
@@ -25,7 +26,7 @@ pub(crate) struct StagedReader {
 }
 
 impl StagedWriter {
-    pub(super) fn create(config: &Config) -> io::Result<Self> {
+    pub(super) fn create(config: &NodeConfig) -> io::Result<Self> {
         let directory = config.place().create()?;
         for name in directory.list()?.iter().filter(|name| is_partial_name(name)) {
             // A killed process has left this file. A failure only wastes room.
@@ -59,7 +60,7 @@ impl Drop for StagedWriter {
 
 impl StagedReader {
     /// Returns `None` if no restore has left a copy.
-    pub(crate) fn open(config: &Config) -> Result<Option<Self>, StartError> {
+    pub(crate) fn open(config: &NodeConfig) -> Result<Option<Self>, StartError> {
         match config.place().open().and_then(|directory| directory.open(RESTORED)) {
             Ok(file) => Ok(Some(Self { file, offset: 0 })),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -9,14 +9,15 @@ use quorate_core::Instant;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::document::{self, Table};
-use crate::server::{Reader, Value};
+use crate::server::{PartConfig, Reader, Value};
 use crate::{ClientConfig, Config, ConfigError};
 
 /// Writes the keys of [`Config::from_file`]. A value that no file may have is an error.
 impl Serialize for Config {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let copy = Self::read(Reader::of_table(node_table(self)));
-        check_copy(self, copy).map_err(ser::Error::custom)?;
+        Self::read(Reader::of_table(node_table(self)))
+            .map_err(describe)
+            .map_err(ser::Error::custom)?;
         document::write(node_table(self), serializer)
     }
 }
@@ -27,8 +28,13 @@ impl<'de> Deserialize<'de> for Config {
         let reader = Reader::of_table(document::read(deserializer)?);
         let config = Self::read(reader).map_err(describe).map_err(de::Error::custom)?;
 
+        config.check().map_err(de::Error::custom)?;
+
         // Raft has the rules for the times. A core without members costs little.
-        Raft::new(config.raft(), Membership::default(), 0, Instant::default())
+        let mut node =
+            crate::engine::config::NodeConfig::new(config.node, "", config.peers.clone());
+        *node = config.tuning.clone();
+        Raft::new(node.raft(), Membership::default(), 0, Instant::default())
             .map_err(de::Error::custom)?;
         Ok(config)
     }
@@ -73,7 +79,8 @@ fn describe(error: ConfigError) -> String {
 
 fn node_table(config: &Config) -> Table {
     let peers = config.peers.iter().map(|(node, address)| (node.0.to_string(), text(address)));
-    let founders = config.founders.iter().map(|node| Value::Number(node.0));
+    let parts: Table =
+        config.parts.iter().map(|(name, part)| (name.clone(), part_section(part))).collect();
     let election_timeout = table([
         ("start", Some(time(config.election_timeout.start))),
         ("end", Some(time(config.election_timeout.end))),
@@ -82,16 +89,15 @@ fn node_table(config: &Config) -> Table {
     table([
         ("node", Some(Value::Number(config.node.0))),
         ("data", Some(path(&config.data))),
-        ("creates_directory", Some(Value::Flag(config.creates_directory))),
         ("peers", Some(Value::Table(peers.collect()))),
-        ("founders", Some(Value::List(founders.collect()))),
         ("listen", config.listen.as_ref().map(text)),
         ("client_address", config.client_address.as_ref().map(text)),
         ("trusts_network", Some(Value::Flag(config.trusts_network))),
         ("http_address", config.http_address.as_ref().map(text)),
         #[cfg(feature = "tls")]
         ("tls", config.tls.as_ref().map(tls_section)),
-        ("cluster", config.cluster.map(Value::Number)),
+        ("cluster", Some(text(&config.cluster))),
+        ("parts", (!parts.is_empty()).then_some(Value::Table(parts))),
         ("request_timeout", Some(time(config.request_timeout))),
         ("max_requests", Some(Value::Number(config.max_requests as u64))),
         ("election_timeout", Some(Value::Table(election_timeout))),
@@ -106,6 +112,20 @@ fn node_table(config: &Config) -> Table {
         ("max_range_bytes", Some(Value::Number(config.max_range_bytes as u64))),
         ("max_range_rate", Some(Value::Number(config.max_range_rate as u64))),
     ])
+}
+
+fn part_section(part: &PartConfig) -> Value {
+    let members = part
+        .members
+        .as_ref()
+        .map(|members| Value::List(members.iter().map(|node| Value::Number(node.0)).collect()));
+    let mut section = table([
+        ("members", members),
+        ("data", part.data.as_deref().map(path)),
+        ("cluster", part.cluster.map(Value::Number)),
+    ]);
+    section.extend(part.rest.to_table());
+    Value::Table(section)
 }
 
 fn client_table(config: &ClientConfig) -> Table {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use quorate_core::NodeId;
 
-use super::{ClientConfig, Config, Reader};
+use super::{ClientConfig, Reader};
+use crate::Config;
 
 const LEAST: &str = "node = 1\ndata = \"data\"\n[peers]\n1 = \"a:1\"\nn2 = \"b:1\"\n";
 
@@ -16,27 +17,32 @@ fn read(text: impl AsRef<[u8]>, variables: &[(&str, &str)]) -> Result<Config, St
     let environment = variables.iter().map(|(name, it)| ((*name).into(), (*it).into())).collect();
     let prefix = format!("{}{}", directory.path().display(), std::path::MAIN_SEPARATOR);
     let mut config = Reader::open_in(&path, "QUORATE_", environment)
-        .map_err(Into::into)
         .and_then(Config::read)
-        .map_err(|error| error.with_source().replace(&prefix, ""))?;
+        .map_err(|error| with_source(&error).replace(&prefix, ""))?;
     if let Ok(relative) = config.data.strip_prefix(directory.path()) {
         config.data = std::path::Path::new("beside the file").join(relative);
     }
     Ok(config)
 }
 
+fn with_source(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}"))
+}
+
 fn least() -> Config {
-    Config::new(NodeId(1), "beside the file/data", [(NodeId(1), "a:1"), (NodeId(2), "b:1")])
+    let peers = [(NodeId(1), "a:1"), (NodeId(2), "b:1")];
+    let mut config = Config::new(NodeId(1), "beside the file/data", peers);
+    config.founding = crate::host::Founding::ByInit;
+    config
 }
 
 #[test]
 fn each_field_has_a_setting_and_a_variable() {
     let mut expected = least();
-    expected.founders.clear();
     expected.listen = Some("0.0.0.0:1".to_owned());
     expected.client_address = Some("0.0.0.0:2".to_owned());
     expected.trusts_network = true;
-    expected.cluster = Some(7);
+    expected.cluster = "7".to_owned();
     expected.request_timeout = Duration::from_secs(90);
     expected.max_requests = 10_000;
     expected.election_timeout = Duration::from_millis(1500)..Duration::from_secs(3);
@@ -47,7 +53,6 @@ fn each_field_has_a_setting_and_a_variable() {
     expected.copy_bytes_per_second = 5 << 20;
     expected.check_interval = Duration::from_secs(7200);
     let rows = [
-        ("founders", "[]", ""),
         ("listen", "\"0.0.0.0:1\"", "0.0.0.0:1"),
         ("client_address", "\"0.0.0.0:2\"", "0.0.0.0:2"),
         ("trusts_network", "true", "TRUE"),
@@ -78,7 +83,8 @@ fn variables_override_the_file_unless_they_are_empty_or_unknown() {
         ("QUORATE_LISTEN", ""),
         ("QUORATE_PORT", "tcp://10.0.0.1:7100"),
     ];
-    let expected = Config::new(NodeId(3), "here", [(NodeId(3), "c:1"), (NodeId(4), "[::1]:1")]);
+    let mut expected = Config::new(NodeId(3), "here", [(NodeId(3), "c:1"), (NodeId(4), "[::1]:1")]);
+    expected.founding = crate::host::Founding::ByInit;
     assert_eq!(read(LEAST, &variables), Ok(expected));
 }
 
@@ -118,8 +124,8 @@ fn a_mistake_is_reported_with_its_file_its_line_and_its_key() {
         ("check_interval = \"99999y\"", "node.toml:1: `check_interval`: expected a time"),
         ("max_requests = -1", "node.toml:1: `max_requests`: expected a whole number above 0"),
         ("lease_reads = \"secret\"", "node.toml:1: `lease_reads`: expected true or false"),
-        ("cluster = \"secret\"", "node.toml:1: `cluster`: expected a whole number, and no word"),
-        ("founders = 1", "node.toml:1: `founders`: expected a list"),
+        ("founders = []", "node.toml:1: `founders`: the key is unknown"),
+        ("bootstrap = true", "node.toml:1: `bootstrap`: the key is unknown"),
         ("tls = \"secret\"", "node.toml:1: `tls`: the key is unknown"),
         ("\n\nlisten = secret", "node.toml:3: "),
     ] {
@@ -132,6 +138,27 @@ fn a_mistake_is_reported_with_its_file_its_line_and_its_key() {
     assert_eq!(missing, "node.toml lacks the setting `node`: add it, or set QUORATE_NODE");
     let variable = read(LEAST, &[("QUORATE_NODE", "db-0")]).expect_err("it is no number");
     assert!(variable.starts_with("QUORATE_NODE: expected the number"), "{variable}");
+}
+
+#[test]
+fn a_mistyped_variable_is_refused_but_none_of_kubernetes() {
+    let mistyped = ["CREATE_DIRECTORY", "BOOTSTRAP", "TLS_CERT", "TLS_CA", "TRUST_NETWORK", "PEER"];
+    for name in mistyped.map(|key| format!("QUORATE_{key}")) {
+        let error = read(LEAST, &[(&name, "secret")]).expect_err(&name);
+        assert!(error.starts_with(&format!("{name}: no setting")) && !error.contains("secret"));
+    }
+
+    let foreign = ["PORT", "TLS_PORT_7100_TCP", "TLS_SERVICE_HOST", "CLIENT_ADDRESSES", "NAME"];
+    for name in foreign.map(|key| format!("QUORATE_{key}")) {
+        assert_eq!(read(LEAST, &[(&name, "x")]), Ok(least()), "{name}");
+    }
+}
+
+#[test]
+fn a_tilde_in_a_path_is_refused() {
+    let error =
+        read(LEAST.replace("\"data\"", "\"~/poll\""), &[]).expect_err("no shell has read it");
+    assert_eq!(error, "node.toml:2: `data`: only a shell expands `~`: write the whole path");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::engine::admin::backup::{Backup, BackupError, Pieces};
 use crate::engine::client::ClientError;
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::node::AnyNode;
 use crate::engine::protocol::calls::Answer;
 
@@ -241,7 +241,7 @@ async fn expire(kept: Weak<Kept>, backup: u64, runtime: AnyRuntime) {
 
 /// Frees `backup` if its client is idle while the store grows by `max_growth`. A store reuses no
 /// page while a view is kept, and its file rarely shrinks, so a dead client would waste disk space.
-async fn limit_growth(kept: Weak<Kept>, backup: u64, config: Config, max_growth: u64) {
+async fn limit_growth(kept: Weak<Kept>, backup: u64, config: NodeConfig, max_growth: u64) {
     let runtime = config.runtime();
     let mut bytes_at_last_use = None;
     loop {

@@ -37,6 +37,8 @@ impl AnyNode {
         let open = move |relay: &mut Relay, now| relay.write_batch(now, batch, patience);
         let result = self.request(open, |reply| Caller::Batch(reply, backlog)).await;
 
+        // The node may have taken only the first writes.
+        let writes = result.as_ref().map_or(writes, BatchAnswers::writes);
         let unknown = result.as_ref().map_or(0, BatchAnswers::unknown_writes);
         let meter = &self.progress().meter;
         meter.count(Kind::Write, Outcome::of(&result), writes.saturating_sub(unknown));

@@ -7,11 +7,12 @@ use quorate_core::{Instant, Storage as _};
 use super::{Closing, Launch, Log, Opened, ReadLog, launch, read_log};
 use crate::engine::admin::backup::StagedReader;
 use crate::engine::admin::offline;
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::StartError;
 use crate::engine::node::Node;
 use crate::engine::protocol::relay::{NO_LOG, restore};
 use crate::engine::server::directory;
+use crate::engine::server::part::start_private;
 use crate::engine::state::disk::{
     self, Commits, Data, DiskMachine, Erase, OnDisk, OwnedStore, Tuning,
 };
@@ -23,8 +24,8 @@ impl<M: DiskMachine> Node<OnDisk<M>> {
     /// Like [`start`](Node::start), for a state in `store`. All members of a cluster have their
     /// state on disk, or none has.
     ///
-    /// The store is in [`Config::data`] beside the log, and is emptied together with it. The time
-    /// of a start does not depend on the size of the state, except after a
+    /// The store is in the directory of the part, beside the log, and is emptied together with it.
+    /// The time of a start does not depend on the size of the state, except after a
     /// [`restore`](crate::restore).
     ///
     /// # Errors
@@ -48,17 +49,26 @@ impl<M: DiskMachine> Node<OnDisk<M>> {
     ///     Ok(node.read(|data| data.iter().next().is_none()).await?)
     /// }
     /// ```
-    pub async fn start_on(config: Config, store: impl Store) -> Result<Self, StartError> {
+    pub async fn start_on(config: crate::Config, store: impl Store) -> Result<Self, StartError> {
+        start_private(config, |host, name| async move { Self::on_disk(&host, name, store).await })
+            .await
+    }
+
+    /// Starts the node of a part that is being opened.
+    pub(crate) async fn launch_on(
+        config: NodeConfig,
+        store: impl Store,
+    ) -> Result<Self, StartError> {
         let store = Closing(OwnedStore::new(store));
         launch_on(config, store, erased::state::<OnDisk<M>>).await.map(Self::around)
     }
 }
 
-fn launch_on(config: Config, store: Closing, erase: Erase) -> Launch {
+fn launch_on(config: NodeConfig, store: Closing, erase: Erase) -> Launch {
     Box::pin(launch(config, Box::new(move |config| prepare(config, store, erase))))
 }
 
-fn prepare(config: &Config, store: Closing, erase: Erase) -> Result<ReadLog, StartError> {
+fn prepare(config: &NodeConfig, store: Closing, erase: Erase) -> Result<ReadLog, StartError> {
     let mut recovered = None;
     if directory::is_recovering(config)? {
         recovered = Some(recover(config, &store.0, erase)?);
@@ -80,7 +90,7 @@ struct StoreParts {
 }
 
 fn open(
-    config: &Config,
+    config: &NodeConfig,
     log: Log,
     StoreParts { store, erase, recovered }: StoreParts,
 ) -> Result<Opened, StartError> {
@@ -101,7 +111,7 @@ fn open(
 
 /// Ends a call of `recover_alone`. After a crash, the next start recovers once more.
 fn recover(
-    config: &Config,
+    config: &NodeConfig,
     store: &Arc<OwnedStore>,
     erase: Erase,
 ) -> Result<disk::Opened, StartError> {
@@ -118,7 +128,7 @@ fn recover(
 }
 
 fn open_store(
-    config: &Config,
+    config: &NodeConfig,
     store: &Arc<OwnedStore>,
     erase: Erase,
 ) -> Result<disk::Opened, StartError> {

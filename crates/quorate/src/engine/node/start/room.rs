@@ -4,7 +4,7 @@
 //! size of the disk: it has the entries since the last snapshot, those that stay for lagging
 //! followers, and a partly obsolete segment.
 
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::protocol::relay::Limits;
 use crate::engine::server::directory;
 
@@ -16,7 +16,7 @@ pub(super) struct Room {
 
 impl Room {
     /// Measures the disk of a node, and creates its directory.
-    pub(super) fn of(config: &Config) -> Self {
+    pub(super) fn of(config: &NodeConfig) -> Self {
         Self::new(directory::free_bytes(config), directory::used_bytes(config))
     }
 

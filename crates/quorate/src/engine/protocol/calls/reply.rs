@@ -8,6 +8,7 @@
 //! 1 done
 //! 2 stamp     u64 index | u64 size of the longest command
 //! 3 written   u64 index | varint count | u8 0 unknown, or u8 1 and `Bytes`, or u8 2 ask again, ..
+//!             a node that has taken only the first writes of the batch has only their outcomes
 //! 4 stale     u64 index
 //! 5 value     u64 index | `Bytes`
 //! 6 backup    u64 backup

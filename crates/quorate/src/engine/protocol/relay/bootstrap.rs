@@ -32,6 +32,8 @@ pub(super) struct Bootstrap {
     pub(super) waits_to_be_added: bool,
     /// Whether the directory is empty because its log was deleted or set aside.
     has_lost_log: bool,
+    /// Whether its host still keeps the node from its peers.
+    is_held: bool,
     /// When its host has let the node connect.
     released_at: Option<Instant>,
 }
@@ -50,8 +52,8 @@ enum StartMode {
 }
 
 impl Bootstrap {
-    pub(super) fn new(has_lost_log: bool) -> Self {
-        Self { has_lost_log, ..Self::default() }
+    pub(super) fn new(has_lost_log: bool, is_held: bool) -> Self {
+        Self { has_lost_log, is_held, ..Self::default() }
     }
 
     pub(super) fn note_cluster(&mut self, node: NodeId, identity: u64) {
@@ -66,6 +68,7 @@ impl Relay {
     pub(crate) const fn handle_release(&mut self, now: Instant) {
         self.is_restore_unconfirmed = false;
         if let Some(bootstrap) = &mut self.bootstrap {
+            bootstrap.is_held = false;
             bootstrap.released_at = Some(now);
         }
     }
@@ -145,9 +148,7 @@ impl Relay {
              nodes that have the data; if none is left, empty all directories, and restore a \
              backup"
         } else {
-            "this node is empty, and `founders` is empty too: if it has run before, check `data` \
-             and its volume, and otherwise add it to a cluster; only a new cluster needs \
-             `quorate found` or `found_alone`"
+            "this node is empty, and is not among the first members: add it"
         };
         Some(text.to_owned())
     }
@@ -174,8 +175,8 @@ impl Relay {
         }
         Some(format!(
             "{} lack their logs, so no leader can be elected: bring their directories back, or \
-             stop all nodes, and run `quorate recover` at the one with the newest data; with \
-             hosts, name it in `--from` at each host",
+             stop all nodes, and run `quorate recover --from` with the one that has the newest \
+             data",
             without_log.join(", ")
         ))
     }
@@ -282,7 +283,7 @@ impl Relay {
                 reason: Reason::OtherCluster { identity: ClusterId(identity) },
             });
         }
-        let has_listened = waited >= self.config.election_timeout.start;
+        let has_listened = !bootstrap.is_held && waited >= self.config.election_timeout.start;
         if seen.is_empty() && has_listened { StartMode::Found(None) } else { StartMode::Wait(seen) }
     }
 

@@ -8,12 +8,15 @@ use quorate_core::Wire as _;
 
 use crate::engine::protocol::batch::Batch;
 use crate::engine::protocol::entry::{Entry, Member, encode_batch, encode_write};
+use crate::engine::protocol::keys::{Claim, KeyLimits};
 use crate::engine::protocol::requests::Key;
 
 /// The change that a request asks for.
 #[derive(Clone, Debug)]
 pub(crate) enum Content {
     Command(Bytes),
+    /// A command with an idempotency key.
+    Keyed(Claim, Bytes),
     /// Commands of a remote client.
     Batch(Arc<Batch>),
     /// A change of members. Unless it is forced, it must leave a working majority.
@@ -22,6 +25,7 @@ pub(crate) enum Content {
         is_forced: bool,
     },
     MaxClients(NonZeroU32),
+    KeyLimits(KeyLimits),
 }
 
 impl Content {
@@ -30,6 +34,10 @@ impl Content {
         let mut out = BytesMut::new();
         match self {
             Self::Command(command) => encode_write(key, command, &mut out),
+            Self::Keyed(claim, command) => {
+                Entry::KeyedWrite { key, claim: *claim, command: command.clone() }.encode(&mut out);
+            }
+            Self::KeyLimits(limits) => Entry::KeyLimits(key, *limits).encode(&mut out),
             Self::Batch(batch) => encode_batch(key, batch, &mut out),
             Self::Member { member, .. } => Entry::Member(key, member.clone()).encode(&mut out),
             Self::MaxClients(count) => Entry::MaxClients(key, *count).encode(&mut out),
@@ -40,19 +48,24 @@ impl Content {
     /// Returns the command, if there is exactly one.
     pub(super) fn sole_command(&self) -> Option<&Bytes> {
         match self {
-            Self::Command(command) => Some(command),
+            Self::Command(command) | Self::Keyed(_, command) => Some(command),
             Self::Batch(batch) if batch.writes.len() == 1 => Some(&batch.writes[0].command),
-            Self::Batch(_) | Self::Member { .. } | Self::MaxClients(_) => None,
+            Self::Batch(_) | Self::Member { .. } | Self::MaxClients(_) | Self::KeyLimits(_) => None,
         }
     }
 
     pub(super) fn bytes(&self) -> usize {
         match self {
-            Self::Command(command) => command.len(),
+            Self::Command(command) | Self::Keyed(_, command) => command.len(),
             Self::Batch(batch) => batch.bytes(),
             Self::Member { member, .. } => member.address.len(),
-            Self::MaxClients(_) => 0,
+            Self::MaxClients(_) | Self::KeyLimits(_) => 0,
         }
+    }
+
+    /// Returns the number of commands. Any other change counts as one.
+    pub(super) fn commands(&self) -> usize {
+        if let Self::Batch(batch) = self { batch.writes.len() } else { 1 }
     }
 
     pub(super) fn lane(&self) -> usize {

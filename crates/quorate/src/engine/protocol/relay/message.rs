@@ -17,10 +17,11 @@
 //!           | credentials | u64 last term | u64 program | u8 can vote | u64 applied | check
 //!           | varint count | u64 index and u64 term of a skipped entry, ..
 //!           | u8 0, or u8 1 and the numbers of `directory_numbers.rs` | u8 holds entries
+//!           | u64 wall time, in nanoseconds since 1970
 //! member    as in an entry; 1 = votes, 0 = does not vote
 //! check     u8 0 replaying; u8 1 wanted; u8 2 running | u64 index;
 //!           u8 3 done | u64 index | u8 0, or u8 1 and u64 fingerprint
-//! request   u8 1 if of a client | u128 sender | u64 number
+//! request   u128 sender | u64 number
 //! ```
 //!
 //! The cluster is 0 if the sender is empty. Integers are little-endian. Release 0.1 has the kinds 1
@@ -33,7 +34,7 @@ use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_consensus::{Index, LogId, Term, raft};
-use quorate_core::{DecodeError, NodeId, Wire, varint};
+use quorate_core::{DecodeError, NodeId, Wall, Wire, varint};
 
 use super::copies::CopyMessage;
 use crate::engine::protocol::directory_numbers::DirectoryNumbers;
@@ -119,6 +120,8 @@ pub(super) struct ProbeReply {
     pub(super) skips: Vec<LogId>,
     /// `None` if the node cannot store such numbers.
     pub(super) directories: Option<DirectoryNumbers>,
+    /// The wall time of the node when it received the probe.
+    pub(super) wall: Wall,
 }
 
 /// The progress of a node in the comparison of states.
@@ -238,6 +241,7 @@ impl Wire for ProbeReply {
             directories.encode(out);
         }
         out.put_u8(self.holds_entries.into());
+        out.put_u64_le(self.wall.0);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -258,6 +262,7 @@ impl Wire for ProbeReply {
                 false => None,
             },
             holds_entries: decode_flag("holds entries", input)?,
+            wall: Wall(input.try_get_u64_le()?),
         })
     }
 }
@@ -340,14 +345,13 @@ fn decode_skips(input: &mut Bytes) -> Result<Vec<LogId>, DecodeError> {
 }
 
 fn encode_request(request: Request, out: &mut BytesMut) {
-    out.put_u8((request.group == Group::Client).into());
     out.put_u128_le(request.sender);
     out.put_u64_le(request.number);
 }
 
 fn decode_request(input: &mut Bytes) -> Result<Request, DecodeError> {
-    let group = if decode_flag("group", input)? { Group::Client } else { Group::Node };
-    Ok(Request { group, sender: input.try_get_u128_le()?, number: input.try_get_u64_le()? })
+    let sender = input.try_get_u128_le()?;
+    Ok(Request { group: Group::Node, sender, number: input.try_get_u64_le()? })
 }
 
 /// Reads an entry that a correct node may ask the leader to propose. An entry that no node can read

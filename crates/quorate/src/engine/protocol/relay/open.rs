@@ -21,6 +21,7 @@ use quorate_consensus::Index;
 use quorate_consensus::raft::ProposeError;
 use quorate_core::{Instant, NodeId};
 
+use super::admission::{Admission, Effort};
 use super::content::{Content, LONG};
 use super::lane::{Lane, RoundTrip};
 use super::message::Body;
@@ -33,7 +34,6 @@ use crate::engine::protocol::requests::{Group, Key, Request};
 /// The open requests of one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OpenRequests {
-    /// `Group::Node` sorts before `Group::Client`, so the first key is the oldest of that group.
     all: BTreeMap<Request, Open>,
     /// The requests in the stage `Vetted`.
     pub(super) vetted: BTreeMap<Request, Vetting>,
@@ -44,6 +44,9 @@ pub(super) struct OpenRequests {
     lanes: [Lane; 2],
     /// The long requests that this leader has proposed. They count as in flight until their commit.
     uncommitted: VecDeque<Uncommitted>,
+    pub(super) admission: Admission,
+    /// The size of all requests.
+    bytes: usize,
     receipt: Option<Receipt>,
     last_number: u64,
 }
@@ -56,6 +59,10 @@ struct Open {
     /// When it ends unless it may be in a log. Its remote client can then try another node.
     refused_at: Instant,
     stage: Stage,
+    /// Whether it counts in the window of `admission`, because it has left its lane once.
+    is_admitted: bool,
+    /// For how long a busy state has kept it in its lane.
+    held_for: Duration,
     /// Whether it has passed its vetting.
     is_approved: bool,
     /// Whether it was ever sent or proposed.
@@ -111,6 +118,10 @@ impl OpenRequests {
         }
         debug_assert!(!self.vetted.contains_key(&request), "{request} is vetted in another stage");
         self.lanes[open.content.lane()].in_flight_bytes -= open.in_flight_bytes();
+        self.bytes -= open.content.bytes();
+        if open.is_admitted {
+            self.admission.release(open.content.commands());
+        }
         Some(open)
     }
 
@@ -140,16 +151,17 @@ impl OpenRequests {
     }
 
     fn push(&mut self, request: Request, content: Content, deadline: Instant) {
-        // A client may repeat its request while this node still works on it.
-        let may_be_in_log = self.remove(request).is_some_and(|open| open.may_be_in_log);
         self.lanes[content.lane()].queue.push_back(request);
+        self.bytes += content.bytes();
         let open = Open {
             content,
             deadline,
             refused_at: deadline,
             stage: Stage::Queued,
+            is_admitted: false,
+            held_for: Duration::ZERO,
             is_approved: false,
-            may_be_in_log,
+            may_be_in_log: false,
         };
         self.all.insert(request, open);
     }
@@ -179,6 +191,10 @@ impl OpenRequests {
         let lane = &mut self.lanes[open.content.lane()];
         lane.in_flight_bytes -= open.in_flight_bytes();
         open.stage = stage;
+        if !open.is_admitted {
+            open.is_admitted = true;
+            self.admission.admit(open.content.commands());
+        }
         if matches!(stage, Stage::Sent { .. } | Stage::Proposed) {
             open.may_be_in_log = true;
         }
@@ -216,20 +232,24 @@ impl OpenRequests {
             if !lane.has_room(max_bytes, is_leader) {
                 continue;
             }
-            if let Some(found) = first_queued(&mut lane.queue, &self.all) {
-                return Some(found);
+            if let Some((request, open)) = first_queued(&mut lane.queue, &self.all)
+                && (open.is_admitted || self.admission.has_room())
+            {
+                return Some((request, open));
             }
         }
         None
     }
 
+    /// Returns the refusal of one of the open requests.
+    fn overload(&self) -> WriteError {
+        WriteError::Full { limit: self.all.len() }
+    }
+
     /// Encodes a request as an entry.
     fn entry(&self, request: Request, content: &Content) -> Bytes {
-        // The state drops the stored answers before `oldest`. A client has one open request.
-        let oldest = match request.group {
-            Group::Node => self.all.first_key_value().map_or(0, |(oldest, _)| oldest.number),
-            Group::Client | Group::Remote => request.number,
-        };
+        // The state drops the stored answers before `oldest`.
+        let oldest = self.all.first_key_value().map_or(0, |(oldest, _)| oldest.number);
         content.to_entry(Key { request, oldest })
     }
 }
@@ -252,17 +272,25 @@ impl Relay {
     /// Opens a request of this node. It ends with a delivery: an entry, or [`Delivery::Ended`].
     pub(crate) fn write(&mut self, now: Instant, content: Content) -> Request {
         let request = self.next_request();
-        self.open(now, request, content);
+        self.observe(now);
+        self.open.push(request, content, self.now + self.config.request_timeout);
+        if self.is_stopping() {
+            self.end(request, WriteError::Stopped);
+        } else if self.open.bytes > OPEN_BYTES_MAX {
+            self.end(request, self.open.overload());
+        }
         request
     }
 
     /// Like [`write`](Self::write), for a remote client that waits at most `patience` for a leader.
+    /// Takes only as many writes as the window has. The client sends the others again.
     pub(crate) fn write_batch(
         &mut self,
         now: Instant,
-        batch: Batch,
+        mut batch: Batch,
         patience: Duration,
     ) -> Request {
+        batch.writes.truncate(self.open.admission.window());
         let request = self.write(now, Content::Batch(Arc::new(batch)));
         if let Some(open) = self.open.all.get_mut(&request) {
             open.refused_at = self.now + self.config.request_timeout.min(patience);
@@ -275,23 +303,16 @@ impl Relay {
         Request { group: Group::Node, sender: self.generation, number: self.open.last_number }
     }
 
-    /// Opens the request `number` of a client. The number must be greater than that of the previous
-    /// request of the client, unless the client repeats it.
-    pub(crate) fn write_once(
-        &mut self,
-        now: Instant,
-        client: u128,
-        number: u64,
-        command: Bytes,
-    ) -> Request {
-        let request = Request { group: Group::Client, sender: client, number };
-        self.open(now, request, Content::Command(command));
-        request
+    /// Handles the report of the state on a delivery with requests of this node.
+    pub(crate) fn handle_effort(&mut self, effort: Effort) {
+        self.open.admission.note_effort(effort);
     }
 
-    /// Closes a request that is committed, if it is one of this node, and adapts its window.
-    pub(super) fn settle(&mut self, request: Request) {
+    /// Closes a request that is committed at `index`, if it is one of this node, and adapts the
+    /// window of its lane.
+    pub(super) fn settle(&mut self, request: Request, index: Index) {
         let Some(open) = self.open.remove(request) else { return };
+        self.open.admission.await_entry(index, open.content.commands());
         let Stage::Sent { at, .. } = open.stage else { return };
         let trip = RoundTrip {
             bytes: open.content.bytes(),
@@ -341,8 +362,11 @@ impl Relay {
         // Their callers wait until that node learns of the commit.
         self.stop_deferring_commits();
 
+        if !self.ensure_first_stamp() {
+            return;
+        }
         for entry in entries {
-            match self.raft.propose(self.now, entry) {
+            match self.propose(entry) {
                 // A request that is too large does not affect the next ones.
                 Ok(_) | Err(ProposeError::TooLarge { .. }) => {}
                 // Raft accepts no proposals at present, so the rest would fail too.
@@ -359,13 +383,46 @@ impl Relay {
             self.open.postpone_own(now + self.config.request_timeout);
         }
 
+        self.refuse_held_requests();
+
         let late = self.open.all.iter().filter(|(_, open)| open.is_late(now));
         let late: Vec<Request> = late.map(|(request, _)| *request).collect();
-        let error = if self.is_disk_full { WriteError::DiskFull } else { WriteError::NoLeader };
+        let error = if self.is_disk_full {
+            WriteError::DiskFull
+        } else if self.leader.is_some() && !self.open.admission.has_room() {
+            // Earlier requests wait for a slow disk or link.
+            self.open.overload()
+        } else {
+            WriteError::NoLeader
+        };
         for request in late {
             self.end(request, error.clone());
         }
         self.repeat_lost_requests();
+    }
+
+    /// Refuses the requests that a busy state has kept out of the log for too long.
+    fn refuse_held_requests(&mut self) {
+        // The windows of all voters fill the same log.
+        let voters = u32::try_from(self.raft.membership().voters.len()).unwrap_or(u32::MAX);
+        let admission = &mut self.open.admission;
+        admission.tick(self.config.election_timeout.start / 2 / voters.max(1));
+        // A slow link or a missing leader also fills the window, and has `request_timeout`.
+        if admission.has_room() || !(admission.waits_for_state() || self.is_state_busy) {
+            return;
+        }
+
+        let mut refused = Vec::new();
+        for (request, open) in self.open.all.iter_mut().filter(|(_, open)| !open.is_admitted) {
+            open.held_for += self.config.heartbeat_interval;
+            if open.held_for >= self.config.request_timeout / 4 || open.is_late(self.now) {
+                refused.push(*request);
+            }
+        }
+        let error = self.open.overload();
+        for request in refused {
+            self.end(request, error.clone());
+        }
     }
 
     /// Repeats the requests that a [`Receipt`] shows to be lost. A timer would also repeat those
@@ -406,15 +463,6 @@ impl Relay {
         self.deliver(Delivery::Ended { request, error });
     }
 
-    fn open(&mut self, now: Instant, request: Request, content: Content) {
-        self.observe(now);
-        let deadline = self.now + self.config.request_timeout;
-        self.open.push(request, content, deadline);
-        if self.is_stopping() {
-            self.end(request, WriteError::Stopped);
-        }
-    }
-
     /// Returns the next request that may be proposed, and its entry. Queued requests that need
     /// vetting begin it, and are passed over.
     fn next_entry(&mut self, are_all_trusted: bool) -> Option<(Request, Bytes)> {
@@ -431,11 +479,15 @@ impl Relay {
     }
 
     fn propose_requests(&mut self, commit_index: Index) -> bool {
+        // A full disk takes no stamp either, and the requests must learn of it below.
+        if !self.ensure_first_stamp() && !self.is_disk_full {
+            return false;
+        }
         self.open.release_committed(commit_index);
         let are_all_trusted = self.are_all_trusted();
         let mut has_proposed = false;
         while let Some((request, entry)) = self.next_entry(are_all_trusted) {
-            match self.raft.propose(self.now, entry).map(|id| id.index) {
+            match self.propose(entry).map(|id| id.index) {
                 Ok(index) => {
                     self.open.note_proposed(request, index);
                     self.note_own_proposal(index);
@@ -489,3 +541,6 @@ fn first_queued<'a>(
     }
     None
 }
+
+/// The size of all open requests of a node. With the defaults, their number alone allows 4 GiB.
+const OPEN_BYTES_MAX: usize = 256 << 20;

@@ -128,6 +128,8 @@ pub enum Event {
     },
     /// These numbers should be made durable, and passed to `handle_directories_stored`.
     DirectoriesDue(DirectoryNumbers),
+    /// The wall time should be passed to `handle_wall_time`.
+    WallTimeDue,
     /// This node has run with another directory since it last used this one.
     Superseded,
     /// The log of a leader lacks an entry that this node knows to be committed.
@@ -196,6 +198,7 @@ impl fmt::Display for Event {
             Self::Replaced => f.write_str("Replaced"),
             Self::Yielded { node, cluster } => write!(f, "Yielded to {node} of {cluster:#x}"),
             Self::DirectoriesDue(_) => f.write_str("DirectoriesDue"),
+            Self::WallTimeDue => f.write_str("WallTimeDue"),
             Self::Superseded => f.write_str("Superseded"),
             Self::Forked { entry, leader } => write!(f, "Forked: {leader} lacks {entry}"),
             Self::Diverged { index } => write!(f, "Diverged at {index}"),

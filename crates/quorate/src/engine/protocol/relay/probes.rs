@@ -340,6 +340,7 @@ impl Relay {
             check: self.checks.own,
             skips: self.valid_notes(),
             directories: self.directories.stored.clone(),
+            wall: self.wall_time(),
         }
     }
 

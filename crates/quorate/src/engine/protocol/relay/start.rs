@@ -9,6 +9,7 @@ use quorate_core::{Instant, SplitMix64, StorageError};
 use super::announcements::Announcements;
 use super::bootstrap::Bootstrap;
 use super::checks::Checks;
+use super::clock::Clock;
 use super::contacts::Contacts;
 use super::copies::{Copies, StoreFacts};
 use super::directories::Directories;
@@ -21,7 +22,7 @@ use super::skips::Skips;
 use super::stored::Stored;
 use super::working::Working;
 use super::{Event, Relay, Stopping};
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::StartError;
 use crate::engine::protocol::directory_numbers::DirectoryNumbers;
 use crate::engine::protocol::identity::Identity;
@@ -29,7 +30,7 @@ use crate::engine::protocol::identity::Identity;
 /// The arguments of a start.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
-    pub(crate) config: Config,
+    pub(crate) config: NodeConfig,
     /// The hash of the binary.
     pub(crate) program: u64,
     /// A random number that is unique to this start.
@@ -53,7 +54,8 @@ pub struct Notes {
     pub skips: Vec<LogId>,
     /// The numbers of the last [`Event::DirectoriesDue`]. `None` if the node cannot store them.
     pub directories: Option<DirectoryNumbers>,
-    /// The time of this start, since 1970. A new directory gets at least this number.
+    /// The time of this start, since 1970. A new directory gets at least this number, and the
+    /// wall time of the node begins here.
     pub start_millis: u64,
     /// The last value of `Relay::known_commit` that was saved.
     pub known_commit: LogId,
@@ -108,7 +110,7 @@ impl Restored {
         !self.stored.has_hard_state
     }
 
-    /// Returns whether the log has an entry or a snapshot, which that of `found_alone` has not.
+    /// Returns whether the log has an entry or a snapshot.
     pub(crate) fn has_entries(&self) -> bool {
         self.raft.status().last_index > Index::ZERO
     }
@@ -116,7 +118,7 @@ impl Restored {
     /// Checks that a store belongs to these records.
     pub(crate) fn check_store(
         &self,
-        config: &Config,
+        config: &NodeConfig,
         store: &StoreFacts,
     ) -> Result<(), StartError> {
         // The store has the former identity until its first commit after a restore or a recovery.
@@ -143,7 +145,7 @@ impl Restored {
     }
 
     /// A sole voter gets no lost entry back. Its store would take new entries for the lost ones.
-    fn check_log(&self, config: &Config, store: &StoreFacts) -> Result<(), StartError> {
+    fn check_log(&self, config: &NodeConfig, store: &StoreFacts) -> Result<(), StartError> {
         let membership = self.raft.membership();
         let is_alone = !membership.is_joint() && membership.voters.iter().eq([&config.node]);
         if is_alone && !self.raft.status().is_log_lost && !self.reaches(store.last) {
@@ -182,6 +184,7 @@ impl Relay {
             let founders = Membership::of(config.founders.iter().copied());
             Raft::new(raft_config(&config), founders, 0, now).map_err(RestoreError::from)?;
         }
+        let bootstrap = is_empty.then(|| Bootstrap::new(notes.has_lost_log, config.is_held()));
         let mut relay = Self {
             is_restore_unconfirmed: config.is_restore_unconfirmed(),
             config,
@@ -191,7 +194,7 @@ impl Relay {
             now,
             started_at: now,
             raft,
-            bootstrap: is_empty.then(|| Bootstrap::new(notes.has_lost_log)),
+            bootstrap,
             identity,
             stored,
             doubt: None,
@@ -204,6 +207,7 @@ impl Relay {
             saving: Saving::new(random.next_u64(), limits),
             copies: store.map(Copies::new),
             checks: Checks::new(now),
+            clock: Clock::new(now, notes.start_millis),
             skips: Skips::new(notes.skips),
             announcements: Announcements::new(now, limits.min_streak),
             transfers: Vec::new(),
@@ -244,7 +248,7 @@ impl Relay {
 
 /// Reads the records of a node, and checks that they fit its configuration.
 pub(crate) fn restore(
-    config: &Config,
+    config: &NodeConfig,
     records: impl Iterator<Item = Result<Record, StorageError>>,
     seed: u64,
     now: Instant,
@@ -297,7 +301,7 @@ pub(crate) fn restore(
 /// It follows from the name of the cluster, or else from the initial members. A node that joins, or
 /// that has lost its log, may not have the original initial members, and learns the identity from
 /// its peers.
-fn computed_identity(config: &Config, raft: &Raft) -> Option<Identity> {
+fn computed_identity(config: &NodeConfig, raft: &Raft) -> Option<Identity> {
     let knows_founders = !config.founders.is_empty() && !raft.status().is_log_lost;
     if config.cluster.is_none() && !knows_founders {
         return None;
@@ -306,7 +310,7 @@ fn computed_identity(config: &Config, raft: &Raft) -> Option<Identity> {
 }
 
 /// Returns the configuration of the Raft in a relay.
-pub(super) fn raft_config(config: &Config) -> raft::Config {
+pub(super) fn raft_config(config: &NodeConfig) -> raft::Config {
     let mut raft = config.raft();
     // The relay decides when a snapshot is due, and which entries stay.
     raft.snapshot_after_bytes = usize::MAX;

@@ -62,10 +62,10 @@ impl Content {
     pub(super) const fn needs_vetting(&self, are_all_trusted: bool) -> bool {
         match self {
             // Some member may run another binary, so the command needs compatibility checks.
-            Self::Command(_) | Self::Batch(_) => !are_all_trusted,
+            Self::Command(_) | Self::Keyed(..) | Self::Batch(_) => !are_all_trusted,
             // A removal must leave a working majority, unless it is forced.
             Self::Member { member, is_forced } => !member.is_voter() && !*is_forced,
-            Self::MaxClients(_) => false,
+            Self::MaxClients(_) | Self::KeyLimits(_) => false,
         }
     }
 }
@@ -136,9 +136,11 @@ impl Relay {
     fn vet(&mut self, request: Request) {
         let Some(content) = self.open.content(request).cloned() else { return };
         let verdict = match &content {
-            Content::Command(_) | Content::Batch(_) => self.vet_commands(request, &content),
+            Content::Command(_) | Content::Keyed(..) | Content::Batch(_) => {
+                self.vet_commands(request, &content)
+            }
             Content::Member { member, .. } => self.vet_removal(request, member),
-            Content::MaxClients(_) => Verdict::Pass,
+            Content::MaxClients(_) | Content::KeyLimits(_) => Verdict::Pass,
         };
         match verdict {
             Verdict::Pass => self.open.approve(request),

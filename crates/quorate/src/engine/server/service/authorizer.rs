@@ -7,7 +7,7 @@ use quorate_transport::rpc;
 
 use crate::ClusterId;
 use crate::engine::client::{ClientError, Right};
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::protocol::batch::Batch;
 use crate::engine::protocol::calls::{Call, Operation};
 use crate::server::{Access, Right as HostRight};
@@ -20,7 +20,7 @@ pub(crate) struct Authorizer {
 }
 
 impl Authorizer {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &NodeConfig) -> Self {
         Self { node: config.node, access: config.access(), refused_calls: AtomicU64::new(0) }
     }
 

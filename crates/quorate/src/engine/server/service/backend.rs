@@ -6,15 +6,16 @@ use futures::future::BoxFuture;
 use quorate_core::NodeId;
 
 use super::Authorizer;
+use crate::engine::config::NodeConfig;
 use crate::engine::node::dispatcher::Progress;
 use crate::engine::protocol::batch::Batch;
 use crate::engine::protocol::calls::{Answer, Call};
 use crate::engine::server::files::Files;
-use crate::{Backup, BackupError, ClientError, Config, ReadError, Status, StopError};
+use crate::{Backup, BackupError, ClientError, ReadError, Status, StopError};
 
 /// A [`Node`](crate::Node), or a node of `quorate-shards`.
 pub(crate) trait Backend: Send + Sync + 'static {
-    fn config(&self) -> &Config;
+    fn config(&self) -> &NodeConfig;
 
     fn authorizer(&self) -> &Authorizer;
 

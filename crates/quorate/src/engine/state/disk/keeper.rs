@@ -7,7 +7,7 @@ use quorate_consensus::{Index, LogId};
 use quorate_core::Wire as _;
 
 use super::incoming::Incoming;
-use super::layout::{Space, StateMeta, marker};
+use super::layout::{Space, StateMeta, marker, page_changes};
 use super::open::{Erase, Tuning};
 use super::owned::{Base, Failure};
 use super::stream::{Digest, Stream};
@@ -17,6 +17,7 @@ use crate::codec::Spool;
 use crate::engine::admin::backup::Content;
 use crate::engine::error::StopError;
 use crate::engine::protocol::header::Label;
+use crate::engine::protocol::keys::Pages;
 use crate::engine::protocol::relay::{Piece, StoreOrder, StoreReport};
 use crate::engine::state::keeper::{Current, EncodeJob, Job, Keeper};
 use crate::engine::state::machine::erased::AnyState;
@@ -41,6 +42,8 @@ pub(super) struct DiskKeeper {
     committing: Index,
     /// The last entry that is durable in the store.
     stored: Index,
+    /// The pages of the idempotency keys in the newest commit.
+    pages: Pages,
     /// The identity of the cluster, which the core names before it delivers an entry.
     label: Option<Label>,
     marker: Option<PendingMarker>,
@@ -57,9 +60,9 @@ struct PendingMarker {
 }
 
 impl DiskKeeper {
-    pub(super) const fn new(
+    pub(super) fn new(
         base: Base,
-        stored: Index,
+        current: &Current,
         last_space: Space,
         tuning: Tuning,
         erase: Erase,
@@ -69,8 +72,9 @@ impl DiskKeeper {
             erase,
             base,
             running: None,
-            committing: stored,
-            stored,
+            committing: current.applied.index,
+            stored: current.applied.index,
+            pages: current.replicated.keys().pages.clone(),
             label: None,
             marker: None,
             last_space,
@@ -91,7 +95,7 @@ impl DiskKeeper {
         let space = data(current).space;
         if current.applied.index > self.committing {
             self.committing = current.applied.index;
-            changes.push(space.switch(&self.encode_meta(current)));
+            self.push_meta(space, current, &mut changes);
 
             let data = data_mut(current);
             data.committing = Arc::new(std::mem::take(&mut data.buffer));
@@ -147,7 +151,7 @@ impl DiskKeeper {
 
     fn stream_of(&self, current: &Current) -> Stream {
         let mut head = BytesMut::new();
-        self.encode_meta(current).encode(&mut head);
+        StateMeta::encode(&current.replicated, current.applied, self.label()).encode(&mut head);
         Stream::new(data(current).snapshot(), head)
     }
 
@@ -191,7 +195,7 @@ impl DiskKeeper {
             applied: meta.last,
             replicated: meta.into_replicated((self.erase)(Data::default())),
         };
-        changes.push(self.last_space.switch(&self.encode_meta(&copy)));
+        self.push_meta(self.last_space, &copy, &mut changes);
         self.base = self.base.store.commit(&changes)?;
 
         *data_mut(&mut copy) = Data::on(self.base.clone(), self.last_space);
@@ -208,9 +212,17 @@ impl DiskKeeper {
         }
     }
 
-    fn encode_meta(&self, current: &Current) -> Bytes {
-        let label = self.label.clone().expect("`Begin` comes before any entry or piece");
-        StateMeta::encode(&current.replicated, current.applied, label)
+    /// Adds the changes that make `space`, with the metadata of `current`, the state.
+    fn push_meta(&mut self, space: Space, current: &Current, changes: &mut Vec<Change>) {
+        let Current { replicated, applied } = current;
+        let meta = StateMeta::encode_without_pages(replicated, *applied, self.label());
+        changes.push(space.switch(&meta));
+        changes.extend(page_changes(&self.pages, &replicated.keys().pages));
+        self.pages.clone_from(&replicated.keys().pages);
+    }
+
+    fn label(&self) -> Label {
+        self.label.clone().expect("`Begin` comes before any entry or piece")
     }
 }
 
@@ -240,6 +252,10 @@ impl Keeper for DiskKeeper {
     fn fingerprint(&self, state: &dyn AnyState) -> Job<Option<u64>> {
         let data = state.get::<Data>().snapshot();
         Box::new(move || Digest::of(data).ok().map(|digest| digest.hash))
+    }
+
+    fn try_saving(&self, _: &dyn AnyState) -> Option<Job<Result<usize, String>>> {
+        None
     }
 
     fn backup(&self, current: &Current, encoding: Encoding) -> EncodeJob<Content> {

@@ -6,18 +6,19 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use quorate_consensus::LogId;
-use quorate_core::DecodeError;
+use quorate_core::{DecodeError, Wire as _};
 use quorate_wal::data_dir::Place;
 
 use super::Data;
 use super::incoming::Incoming;
 use super::keeper::DiskKeeper;
-use super::layout::{MARKER_TAG, META_KEY, Space, StateMeta};
+use super::layout::{MARKER_TAG, META_KEY, Space, StateMeta, page_changes, page_key};
 use super::owned::{Base, Failure, OwnedStore};
 use super::writer::{Commit, Commits};
 use crate::engine::admin::backup::Blocks;
 use crate::engine::admin::offline::StoredState;
 use crate::engine::protocol::header::{Header, Label};
+use crate::engine::protocol::keys::{Page, Pages};
 use crate::engine::protocol::relay::StoreFacts;
 use crate::engine::state::keeper::{Current, Job, Kept};
 use crate::engine::state::machine::erased::AnyState;
@@ -96,7 +97,8 @@ impl Opened {
         let label = Label::of(meta.header.label.identity.clone());
         let last = meta.last;
         let replicated = meta.into_replicated(erase(Data::default()));
-        changes.push(space.switch(&StateMeta::encode(&replicated, last, label)));
+        changes.push(space.switch(&StateMeta::encode_without_pages(&replicated, last, label)));
+        changes.extend(page_changes(&Pages::new(), &replicated.keys().pages));
         Self::read(store.commit(&changes)?, tuning)
     }
 
@@ -123,8 +125,7 @@ impl Opened {
             None => Current { applied: LogId::default(), replicated: Replicated::new(data) },
         };
 
-        let keeper =
-            DiskKeeper::new(self.base, current.applied.index, self.last_space, self.tuning, erase);
+        let keeper = DiskKeeper::new(self.base, &current, self.last_space, self.tuning, erase);
         Box::new(move || Kept { current, keeper: Box::new(keeper) })
     }
 
@@ -139,7 +140,13 @@ impl Opened {
                 base.store.fail(io::Error::new(kind, error))
             };
             space = Space(value.try_get_u64_le().map_err(|error| unreadable(error.into()))?);
-            meta = Some(StateMeta::decode(value).map_err(unreadable)?);
+            let meta = meta.insert(StateMeta::decode(value).map_err(unreadable)?);
+
+            for (number, page) in meta.pages_mut() {
+                let missing = || unreadable(DecodeError::Mismatch { field: "pages of keys" });
+                let mut value = base.get(&page_key(*number))?.ok_or_else(missing)?;
+                *page = Arc::new(Page::decode(&mut value).map_err(unreadable)?);
+            }
         }
 
         // An interrupted copy may have left keys in a higher space, which must not be reused.

@@ -52,7 +52,7 @@ pub(super) struct Committed {
 impl Commits {
     /// Returns the choice that suits the runtime of a node.
     #[must_use]
-    pub fn of(config: &crate::Config) -> Self {
+    pub fn of(config: &crate::engine::config::NodeConfig) -> Self {
         if config.has_threads() { Self::InBackground } else { Self::Deferred }
     }
 }

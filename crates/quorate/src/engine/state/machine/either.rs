@@ -41,6 +41,12 @@ pub trait Machine: Sealed + Send + Sized + 'static {
     fn note_restore(state: &mut Self::State, time: SystemTime);
 
     #[doc(hidden)]
+    const WANTS_START_TIME: bool = false;
+
+    #[doc(hidden)]
+    fn note_time(_: &mut Self::State, _: SystemTime) {}
+
+    #[doc(hidden)]
     fn fill_ids(_: &mut Self::Command, _: impl FnMut() -> u64) {}
 
     #[doc(hidden)]
@@ -76,8 +82,14 @@ impl<S: StateMachine> Machine for S {
     type Answer = <S as StateMachine>::Answer;
     type State = S;
 
+    const WANTS_START_TIME: bool = S::NEEDS_START_TIME;
+
     fn apply_to(state: &mut S, command: Self::Command) -> Self::Answer {
         run_command(|| state.apply(command))
+    }
+
+    fn note_time(state: &mut S, time: SystemTime) {
+        run_command(|| state.after_time_change(time));
     }
 
     fn note_restore(state: &mut S, time: SystemTime) {

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::Machine;
 use crate::codec::{self, DecodeError};
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 use crate::engine::error::StopError;
 use crate::engine::state::program::program;
 
@@ -22,7 +22,10 @@ use crate::engine::state::program::program;
 /// The *echo* of a command is that command, decoded and encoded again by some program.
 pub(crate) trait AnyMachine: Sync {
     /// Returns the hash that distinguishes this binary from other builds.
-    fn program(&self, config: &Config) -> u64;
+    fn program(&self, config: &NodeConfig) -> u64;
+
+    /// Returns whether a stamp of the replicated clock must precede the first command.
+    fn needs_start_time(&self) -> bool;
 
     /// Checks that this binary reads `command` without a loss. Returns its echo if the binary
     /// ignores a field that looks empty, because only the writer knows whether that is a loss.
@@ -47,6 +50,8 @@ pub(crate) trait AnyState: Send {
     /// Applies an entry of a program that did not use this crate. Returns `None` if no migration
     /// reads it.
     fn apply_foreign(&mut self, entry: &[u8]) -> Option<Box<dyn AnyAnswer>>;
+
+    fn note_time(&mut self, time: SystemTime);
 
     fn note_restore(&mut self, time: SystemTime);
 
@@ -102,8 +107,12 @@ impl dyn AnyState + '_ {
 struct TypedMachine<S>(PhantomData<fn() -> S>);
 
 impl<S: Machine> AnyMachine for TypedMachine<S> {
-    fn program(&self, config: &Config) -> u64 {
+    fn program(&self, config: &NodeConfig) -> u64 {
         program::<S>(config)
+    }
+
+    fn needs_start_time(&self) -> bool {
+        S::WANTS_START_TIME
     }
 
     fn try_command(&self, command: &[u8]) -> Result<Option<Bytes>, DecodeError> {
@@ -138,6 +147,10 @@ impl<S: Machine> AnyState for TypedState<S> {
     fn apply_foreign(&mut self, entry: &[u8]) -> Option<Box<dyn AnyAnswer>> {
         let command = S::migrated(entry)?;
         Some(Box::new(S::apply_to(&mut self.0, command)))
+    }
+
+    fn note_time(&mut self, time: SystemTime) {
+        S::note_time(&mut self.0, time);
     }
 
     fn note_restore(&mut self, time: SystemTime) {

@@ -9,7 +9,7 @@ use quorate_consensus::{Index, LogId};
 use quorate_core::{Instant, NodeId};
 
 use super::{Piece, PieceRequest};
-use crate::engine::config::Config;
+use crate::engine::config::NodeConfig;
 
 /// A copy that this node receives.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ impl Fetch {
     }
 
     /// Returns the next request, or the repeat of an unanswered one, if it is due.
-    pub fn poll_request(&mut self, now: Instant, config: &Config) -> Option<PieceRequest> {
+    pub fn poll_request(&mut self, now: Instant, config: &NodeConfig) -> Option<PieceRequest> {
         let mut max_bytes = self.piece_bytes.min(rate_of(config));
         let since = match self.stage {
             Stage::Ready if now >= self.next_request => now,
@@ -84,7 +84,7 @@ impl Fetch {
 
     /// Takes the chunk that this copy awaits. Returns `false` if it is of another state: after a
     /// restart of the source, a late first request makes a new view.
-    pub fn accept(&mut self, now: Instant, piece: &Piece, config: &Config) -> bool {
+    pub fn accept(&mut self, now: Instant, piece: &Piece, config: &NodeConfig) -> bool {
         let Stage::Asked { since, .. } = self.stage else { return false };
         if *self.last.get_or_insert(piece.last) != piece.last {
             return false;
@@ -126,7 +126,7 @@ impl Fetch {
     }
 }
 
-fn rate_of(config: &Config) -> usize {
+fn rate_of(config: &NodeConfig) -> usize {
     config.copy_bytes_per_second.max(PIECE_BYTES_MIN)
 }
 
@@ -140,7 +140,7 @@ mod tests {
     /// Returns the length of the last of 30 chunks over each link, one link after the other. A link
     /// is a round trip in milliseconds, and the bytes that it carries in one.
     fn last_pieces(links: [(u64, usize); 2]) -> [usize; 2] {
-        let config = Config::new(NodeId(1), "", [(NodeId(1), "n1:1")]);
+        let config = NodeConfig::new(NodeId(1), "", [(NodeId(1), "n1:1")]);
         let mut fetch = Fetch::new(NodeId(2), 7, LogId::default(), 1 << 20);
         let mut now = Instant::default();
         links.map(|(trip_millis, bytes_per_milli)| {

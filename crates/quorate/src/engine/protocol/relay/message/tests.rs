@@ -9,17 +9,15 @@ fn messages_keep_their_bytes() {
     let timeout = raft::Message { term: Term(2), body: raft::Body::TimeoutNow };
     let raft = |directory| Body::Raft { directory, message: timeout.clone() };
     let request = Request { group: Group::Node, sender: 5, number: 7 };
-    let of_client = Request { group: Group::Client, ..request };
     let trial_reply = |result| Body::TrialReply { request, result };
     let cases = [
         (raft(0), "02 00 010b0000 2"),
         (Body::Requests(vec![from_hex("80 5 0 7 6 63")]), "03 01 22 80 5 0 7 6 63"),
         (Body::Probe { number: 4 }, "04 4"),
-        (Body::Trial { request, command: "c".into() }, "06 00 5 0 7 0163"),
-        (Body::Trial { request: of_client, command: "c".into() }, "06 01 5 0 7 0163"),
-        (trial_reply(TrialResult::Accepted), "07 00 5 0 7 00"),
-        (trial_reply(TrialResult::Refused("r".into())), "07 00 5 0 7 01 0172"),
-        (trial_reply(TrialResult::Echo("e".into())), "07 00 5 0 7 02 0165"),
+        (Body::Trial { request, command: "c".into() }, "06 5 0 7 0163"),
+        (trial_reply(TrialResult::Accepted), "07 5 0 7 00"),
+        (trial_reply(TrialResult::Refused("r".into())), "07 5 0 7 01 0172"),
+        (trial_reply(TrialResult::Echo("e".into())), "07 5 0 7 02 0165"),
         (Body::Transfer { term: Term(3), to: None }, "08 3 00"),
         (Body::Transfer { term: Term(3), to: Some(NodeId(2)) }, "08 3 01 2"),
         (raft(300), "02 ac02 010b0000 2"),
@@ -48,6 +46,7 @@ fn a_probe_reply_keeps_its_bytes() {
         check: Check::Replaying,
         skips: Vec::new(),
         directories: None,
+        wall: Wall(6),
     };
     let mut directories = DirectoryNumbers::default();
     directories.raise(9, NodeId(3), 42);
@@ -67,7 +66,7 @@ fn a_probe_reply_keeps_its_bytes() {
     ];
     for (reply, rest) in cases {
         let message = Message { cluster: 9, body: Body::ProbeReply(Box::new(reply)) };
-        check(&message, &format!("9 05 4 3 e 02 1 01 0161 2 00 0162 {rest}"));
+        check(&message, &format!("9 05 4 3 e 02 1 01 0161 2 00 0162 {rest} 6"));
     }
     check(&Credentials::Empty { name: Some(6) }, "00 01 6");
     check(&Check::Running { index: Index(10) }, "02 a");

@@ -1,33 +1,21 @@
-//! Answers the requests of clients at one node.
-//!
-//! Most programs only set `Config::client_address`. `kv` runs its own server, to add a request of
-//! its own to those of `Node::answer`: the status, with the number of keys.
+//! The status of one node.
 
-use std::io;
-use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate::{Node, NodeId, ReadError};
-use quorate_transport::{Tokio, rpc};
-use serde::{Deserialize, Serialize};
-use tokio::net::lookup_host;
-use tokio::sync::SetOnce;
+use quorate::{Client, ClientConfig, ClientError, ConfigError, NodeId};
+use serde::Serialize;
 use tokio::time::timeout;
 
-use super::state::Pairs;
+use super::state::{Counts, Pairs};
 
-/// The service of a node. It runs until the process ends.
-#[derive(Default)]
-pub(super) struct Server {
-    /// Requests wait until the node has started.
-    pub(super) node: SetOnce<Node<Pairs>>,
-    rpc: OnceLock<rpc::Server>,
+/// The connection to one node, for its status.
+pub(super) struct Link {
+    pub(super) address: String,
+    client: Client<Pairs>,
 }
 
 /// The status of a node, which `kv status` prints.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub(super) struct Status {
     pub(super) id: u64,
     pub(super) role: String,
@@ -52,15 +40,14 @@ pub(super) struct Status {
     pub(super) bad_requests: u64,
     pub(super) frames_dropped: u64,
     /// The identity of the cluster. It is a text, because many readers of JSON round large numbers.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     identity: Option<String>,
     #[serde(flatten)]
     problems: Problems,
 }
 
 /// The part of the status that a healthy node leaves out.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 struct Problems {
     /// The nodes that must answer before this one takes part.
     #[serde(skip_serializing_if = "is_unset")]
@@ -108,41 +95,25 @@ fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-impl Server {
-    /// Listens for clients at `address`. Returns the server, and its address with the real port.
-    pub(super) async fn start(address: &str) -> io::Result<(Arc<Self>, SocketAddr)> {
-        let server = Arc::new(Self::default());
-        let mut failure = io::ErrorKind::NotFound.into();
-        for address in lookup_host(address).await? {
-            let shared = Arc::clone(&server);
-            let service = move |request| Arc::clone(&shared).answer(request);
-            match rpc::Server::with_config(Tokio, address, service, rpc_config()) {
-                Ok(rpc) => {
-                    return Ok((Arc::clone(&server), server.rpc.get_or_init(|| rpc).address()));
-                }
-                Err(error) => failure = error.source,
-            }
-        }
-        Err(failure)
+impl Link {
+    /// Returns a link to each of the addresses.
+    pub(super) fn all(
+        addresses: impl IntoIterator<Item = impl ToString>,
+    ) -> Result<Vec<Self>, ConfigError> {
+        let link = |address: String| {
+            let mut config = ClientConfig::new([&address]);
+            config.timeout = STATUS_TIMEOUT;
+            Ok(Self { address, client: Client::new(config)? })
+        };
+        addresses.into_iter().map(|address| link(address.to_string())).collect()
     }
 
-    async fn answer(self: Arc<Self>, request: rpc::Request) -> rpc::Response {
-        let node = self.node.wait().await;
-        if request.body != STATUS_REQUEST {
-            return node.answer(request).await;
-        }
-        // A node that has stopped has no status, and answers `null`.
-        let status = self.status(node).await.ok();
-        let json = serde_json::to_vec(&status).expect("a status has only plain fields");
-        rpc::Response { status: 0, body: json.into() }
-    }
-
-    async fn status(&self, node: &Node<Pairs>) -> Result<Status, ReadError> {
-        let found = node.status().await?;
-        let counts = |state: &Pairs| (state.delivered, state.values.len());
+    pub(super) async fn status(&self) -> Result<Status, ClientError> {
+        let found = self.client.status().await?;
         // A node that waits for others has no state yet.
-        let counted = timeout(COUNTED_WITHIN, node.read_stale(Duration::MAX, counts)).await;
+        let counted = timeout(COUNT_TIMEOUT, self.client.read_stale(Duration::MAX, Counts)).await;
         let (delivered, keys) = counted.ok().and_then(Result::ok).unwrap_or_default();
+
         let problems = Problems::of(&found);
         let raft = found.raft;
         Ok(Status {
@@ -161,11 +132,7 @@ impl Server {
             syncs: found.syncs,
             disk_full: found.is_disk_full,
             leader_changes: found.leader_changes,
-            bad_frames: self
-                .rpc
-                .get()
-                .map_or(0, |rpc| rpc.stats().bad_frames + rpc.stats().refused)
-                + found.bad_frames,
+            bad_frames: found.bad_frames,
             bad_requests: found.refused_calls,
             frames_dropped: found.dropped_frames,
             identity: found.identity.map(|identity| identity.to_string()),
@@ -174,24 +141,7 @@ impl Server {
     }
 }
 
-/// Returns the configuration of the calls between clients and nodes.
-pub(super) fn rpc_config() -> rpc::Config {
-    let mut config = rpc::Config::default();
-    config.max_body_bytes = BODY_BYTES_MAX;
-    config.max_requests = 4096;
-    // The demo has up to 1,024 clients with values of 256 KiB.
-    config.max_call_bytes = 1 << 30;
-    // Clients try the nodes in turn, and should find a restarted one soon.
-    config.min_backoff = Duration::from_millis(10);
-    config.max_backoff = Duration::from_millis(100);
-    config
-}
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The calls of `quorate::Client` begin with a byte from 128 on.
-pub(super) const STATUS_REQUEST: Bytes = Bytes::from_static(&[5]);
-
-/// The timeout for the state of this node, in which a change may take long.
-const COUNTED_WITHIN: Duration = Duration::from_millis(500);
-
-/// The size that `Node::answer` needs. A node refuses changes above 1 MiB.
-const BODY_BYTES_MAX: usize = 8 << 20;
+/// The timeout for the state of a node, in which a change may take long.
+const COUNT_TIMEOUT: Duration = Duration::from_millis(500);

@@ -1,0 +1,128 @@
+//! Founds a cluster at the request of an operator. `founding.rs` has the rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_core::Timer as _;
+
+use super::admin::{AdminError, Request};
+use super::founding::Obstacle;
+use super::{Host, Shared};
+
+/// The outcome of an `init` that has not failed.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[expect(clippy::exhaustive_enums, reason = "a cluster is new, or it is not")]
+pub enum Init {
+    /// This call has founded the cluster.
+    Founded,
+    /// The cluster existed before, and nothing has changed.
+    Existed,
+}
+
+impl Host {
+    /// Founds a cluster, whose first members are the [`peers`](crate::Config::peers). All of them
+    /// must run on empty directories. `quorate init` does the same.
+    ///
+    /// Call this once in the life of a cluster, as a command of its operator, and **never at each
+    /// start**. Hosts whose volumes are not mounted would otherwise found an empty cluster, and
+    /// accept writes. A repeat is harmless, also at another host or at the same time.
+    ///
+    /// # Errors
+    ///
+    /// [`AdminError`] if a first member does not answer within 5 s, has other peers, or has data
+    /// that belongs to no cluster yet. Nothing has changed then.
+    #[doc(alias = "bootstrap", alias = "found")]
+    pub async fn init(&self) -> Result<Init, AdminError> {
+        self.shared.init().await.map_err(AdminError::failed)
+    }
+}
+
+impl Shared {
+    /// Asks the lowest first member to found the cluster, so that two operators found only one.
+    pub(super) async fn init(self: &Arc<Self>) -> Result<Init, String> {
+        if self.wait_for_first_members().await? == Init::Existed {
+            self.wait_until_joined().await;
+            return Ok(Init::Existed);
+        }
+
+        let lowest = *self.context.config.peers.keys().next().expect("the settings were checked");
+        let outcome = self.call(lowest, &Request::Found, FOUND_WITHIN).await?;
+        self.wait_until_joined().await;
+        Ok(outcome)
+    }
+
+    /// Draws and stores the identity of a new cluster. Only the lowest first member may do this.
+    pub(super) async fn found(self: &Arc<Self>) -> Result<Init, String> {
+        let config = &self.context.config;
+        if config.peers.keys().next() != Some(&config.node) {
+            return Err(format!("{} has other peers: list the same at all hosts", config.node));
+        }
+        if self.wait_for_first_members().await? == Init::Existed {
+            return Ok(Init::Existed);
+        }
+
+        let identity = self.context.runtime.random().max(1);
+        let first_members = self.context.configured_hosts();
+        let stored = self.edit_catalog(move |catalog| {
+            // Another operator may have been faster.
+            if catalog.identity.is_none() {
+                catalog.found(identity, &first_members);
+            }
+        });
+        stored.await.map_err(|error| format!("{} cannot store it: {error}", config.node))?;
+
+        let is_own = self.context.identity() == Some(identity);
+        Ok(if is_own { Init::Founded } else { Init::Existed })
+    }
+
+    /// Returns `Init::Founded` once a founding may begin. Waits briefly for silent hosts, because a
+    /// script calls `init` right after it has started them.
+    async fn wait_for_first_members(self: &Arc<Self>) -> Result<Init, String> {
+        let runtime = &self.context.runtime;
+        let deadline = runtime.now() + START_WITHIN;
+        loop {
+            self.ask_all().await;
+            match self.view().check_founding() {
+                Ok(()) => return Ok(Init::Founded),
+                Err(Obstacle::Founded(_)) => return Ok(Init::Existed),
+                Err(Obstacle::Other(reason)) => return Err(reason),
+                Err(Obstacle::Silent(_)) if runtime.now() < deadline => {}
+                Err(Obstacle::Silent(_)) => {
+                    let silent = self.surveyor.unreachable().into_iter();
+                    let reasons =
+                        Vec::from_iter(silent.map(|(node, why)| format!("{node}: {why}")));
+                    return Err(format!("all first members must run: {}", reasons.join("; ")));
+                }
+            }
+            runtime.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits briefly until every host that answers has stored the identity.
+    async fn wait_until_joined(self: &Arc<Self>) {
+        let runtime = &self.context.runtime;
+        let joined = async {
+            loop {
+                self.ask_all().await;
+                if self.view().surveys().all(|survey| survey.catalog.identity.is_some()) {
+                    return;
+                }
+                runtime.sleep(POLL_INTERVAL).await;
+            }
+        };
+        runtime.within(START_WITHIN, joined).await;
+    }
+
+    async fn ask_all(self: &Arc<Self>) {
+        join_all(self.peers().into_iter().map(|peer| self.reach(peer))).await;
+        self.reconcile().await;
+    }
+}
+
+const START_WITHIN: Duration = Duration::from_secs(5);
+
+/// Enough for `START_WITHIN`, one more survey, and a write.
+const FOUND_WITHIN: Duration = Duration::from_secs(20);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
