@@ -47,6 +47,8 @@ pub struct Choice {
 enum Part {
     /// Opens the committed data of all releases. Builds no release.
     Stored,
+    /// Like `stored`, with a kill at each step of the migration. Needs `strace`.
+    Kills,
     /// Builds the programs of the user docs of the last release with today's crates.
     Docs,
     /// Runs nodes of release 0.1.2 beside today's.
@@ -84,6 +86,7 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
                     systems::open_stored(&builder, &report);
                 }
             }
+            Part::Kills => stored::check_kills(&builder, &report)?,
             Part::Accidents => accidents::check(&builder, &report)?,
             Part::Docs => docs::check(&builder, &report),
             Part::Refusal => refusal::check(&builder, &report)?,
@@ -94,5 +97,5 @@ pub fn run(root: &Path, choice: &Choice) -> Result<(), String> {
     report.finish()
 }
 
-const CHECKS: [Part; 5] =
-    [Part::Stored, Part::Docs, Part::Refusal, Part::Accidents, Part::Migration];
+const CHECKS: [Part; 6] =
+    [Part::Stored, Part::Kills, Part::Docs, Part::Refusal, Part::Accidents, Part::Migration];

@@ -47,7 +47,8 @@ pub use crate::running::{Family, SendProtocol, TrialFrame, Trials, Verdict, list
 pub use crate::server::fuzzing::decode_all;
 pub use crate::server::{
     Access, AdminClient, Capture, Kind, Members, Opening, Operations, Part, Reader, Recovery,
-    Right, Roster, Security, Selection, Value, check_address, client_runtime, gauge, is_backup,
+    Right, Roster, Security, Selection, ToValue, Value, check_address, client_runtime, gauge,
+    is_backup, places_for,
 };
 pub use quorate_wal::data_dir::Place;
 

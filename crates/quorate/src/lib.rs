@@ -16,6 +16,7 @@ pub mod coordination;
 #[cfg(feature = "crdt")]
 pub mod crdt;
 mod engine;
+mod error;
 pub mod host;
 #[doc(hidden)]
 pub mod internal;
@@ -49,6 +50,7 @@ pub use engine::error::{ReadError, StartError, StopError, WriteError};
 pub use engine::node::{Node, RequestKey};
 pub use engine::state::machine::StateMachine;
 pub use engine::store;
+pub use error::Error;
 #[doc(inline)]
 pub use host::{Config, ConfigError, Host, HostConfig, Tuning};
 pub use quorate_core::NodeId;

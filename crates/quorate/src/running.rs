@@ -31,10 +31,10 @@ use quorate_core::{Instant, RequestError, Runtime as _};
 use quorate_transport::CommandError;
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::directory::StopError;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 
 use self::launch::{Owner, Started};
-use crate::server::Host;
+use crate::server::{Budget, Host};
 
 pub use self::caller::Caller;
 pub use self::config::CoreConfig;
@@ -69,8 +69,7 @@ pub struct Running<P, A> {
 
 struct Shared<P, A> {
     node: Started<P, A>,
-    /// Backpressure: each request in progress holds one permit.
-    permits: Arc<Semaphore>,
+    budget: Budget,
 }
 
 impl<P: 'static, A: 'static> Running<P, A> {
@@ -90,12 +89,8 @@ impl<P: 'static, A: 'static> Running<P, A> {
 impl<P, A> Running<P, A> {
     fn new(launched: (Started<P, A>, Owner)) -> Self {
         let (node, owner) = launched;
-        let permits = Arc::new(Semaphore::new(node.max_requests));
-        Self {
-            shared: Arc::new(Shared { node, permits }),
-            owner: Some(Arc::new(owner)),
-            host: None,
-        }
+        let budget = Budget::new(node.max_requests, node.request_timeout);
+        Self { shared: Arc::new(Shared { node, budget }), owner: Some(Arc::new(owner)), host: None }
     }
 
     /// Runs `command` on the node's thread, and waits until its [`Caller`] is answered. The command
@@ -106,17 +101,31 @@ impl<P, A> Running<P, A> {
     ///
     /// # Errors
     ///
-    /// The error passed to [`Caller::answer`]. If the node stops, the error is
+    /// The error passed to [`Caller::answer`]. [`RequestError::Full`] if
+    /// [`max_requests`](CoreConfig::max_requests) stay open for too long. If the node stops, it is
     /// [`RequestError::Stopped`] if the command had not run, and [`RequestError::Unknown`]
     /// otherwise.
     pub async fn request<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut P, &mut A, Instant, Caller<T>) + Send + 'static,
     ) -> Result<T, RequestError> {
+        self.request_of(0, command).await
+    }
+
+    /// Like [`request`](Self::request), for a command that holds `bytes` until it is answered. All
+    /// open requests together have at most 256 MiB.
+    ///
+    /// # Errors
+    ///
+    /// As for `request`.
+    pub async fn request_of<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        command: impl FnOnce(&mut P, &mut A, Instant, Caller<T>) + Send + 'static,
+    ) -> Result<T, RequestError> {
         self.released().await?;
 
-        let permit = Arc::clone(&self.shared.permits).acquire_owned().await;
-        let permit = permit.map_err(|_| RequestError::Stopped)?;
+        let permit = self.shared.budget.take(bytes, self.runtime()).await?;
         let (sender, answer) = oneshot::channel();
         self.post(move |core, application, now| {
             command(core, application, now, Caller::new(sender, permit));
@@ -187,7 +196,7 @@ impl<P, A> Running<P, A> {
     pub async fn stop(&self) {
         // Refuse new requests first. The driver gives commands priority, so under load it might
         // never notice the closed transport.
-        self.shared.permits.close();
+        self.shared.budget.close();
         self.shared.node.environment.tcp.close();
         _ = self.stopped().await;
     }

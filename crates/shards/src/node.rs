@@ -54,12 +54,18 @@ type Receiver = oneshot::Receiver<Result<Bytes, ClientError>>;
 /// Carries out the deliveries of the relay.
 struct Dispatcher {
     works: worker::Queue,
-    callers: BTreeMap<u64, oneshot::Sender<Result<Bytes, ClientError>>>,
+    callers: BTreeMap<u64, Caller>,
     open: Arc<AtomicUsize>,
     skip_notes: mpsc::Sender<String>,
     resources: Arc<Resources>,
     end: Option<oneshot::Sender<Result<(), StopError>>>,
     bad_frames: u64,
+}
+
+struct Caller {
+    sender: oneshot::Sender<Result<Bytes, ClientError>>,
+    /// Its share of `max_requests`.
+    places: usize,
 }
 
 impl Node {
@@ -103,8 +109,8 @@ impl Node {
         within: Duration,
     ) -> Result<Bytes, ClientError> {
         let within = within.min(self.setup.config.request_timeout);
-        let (caller, receiver) = oneshot::channel();
-        self.begin(1, move |relay, dispatcher, now| {
+        let (caller, receiver) = self.caller(&read.query);
+        self.begin(caller.places, move |relay, dispatcher, now| {
             dispatcher.callers.insert(relay.ask(now, key, Request::Read { read }, within), caller);
         })?;
         decode_result(receiver.await.unwrap_or(Err(ClientError::Full))?)
@@ -130,8 +136,8 @@ impl Node {
     /// Fails unless the binaries of all running members read all `commands`.
     async fn try_commands(&self, commands: Vec<Checked>) -> Result<(), ClientError> {
         let (callers, receivers): (Vec<_>, Vec<_>) =
-            commands.iter().map(|_| oneshot::channel()).unzip();
-        self.begin(commands.len(), move |relay, dispatcher, now| {
+            commands.iter().map(|it| self.caller(&it.command)).unzip();
+        self.begin(callers.iter().map(|it| it.places).sum(), move |relay, dispatcher, now| {
             for (Checked { key, command, .. }, caller) in commands.into_iter().zip(callers) {
                 dispatcher.callers.insert(relay.try_command(now, key, command), caller);
             }
@@ -144,8 +150,9 @@ impl Node {
     }
 
     fn begin_writes(&self, writes: Vec<Checked>) -> Result<Vec<Receiver>, ClientError> {
-        let (callers, receivers): (Vec<_>, _) = writes.iter().map(|_| oneshot::channel()).unzip();
-        self.begin(writes.len(), move |relay, dispatcher, now| {
+        let (callers, receivers): (Vec<_>, _) =
+            writes.iter().map(|it| self.caller(&it.command)).unzip();
+        self.begin(callers.iter().map(|it| it.places).sum(), move |relay, dispatcher, now| {
             for (Checked { key, command, ticket }, caller) in writes.into_iter().zip(callers) {
                 dispatcher.callers.insert(relay.write(now, key, command, ticket), caller);
             }
@@ -153,7 +160,13 @@ impl Node {
         Ok(receivers)
     }
 
-    /// Runs `open`, which opens `count` requests, if the node has room.
+    fn caller(&self, request: &Bytes) -> (Caller, Receiver) {
+        let (sender, receiver) = oneshot::channel();
+        let places = quorate::internal::places_for(request.len(), self.setup.config.max_requests);
+        (Caller { sender, places }, receiver)
+    }
+
+    /// Runs `open`, whose requests take `count` places, if the node has room.
     fn begin(
         &self,
         count: usize,
@@ -198,10 +211,10 @@ impl Application<Relay> for Dispatcher {
         match action {
             Action::Work(works) => self.works.send(works),
             Action::Answer { id, result } => {
-                self.open.fetch_sub(1, Ordering::Relaxed);
-                if let Some(caller) = self.callers.remove(&id) {
+                if let Some(Caller { sender, places }) = self.callers.remove(&id) {
+                    self.open.fetch_sub(places, Ordering::Relaxed);
                     // The caller may have dropped its future.
-                    _ = caller.send(result);
+                    _ = sender.send(result);
                 }
             }
             Action::Identify { cluster, name } => self.resources.set_identity(cluster, name),

@@ -50,6 +50,20 @@ async fn calls_directly_after_a_deletion_do_not_hang() {
 }
 
 #[tokio::test]
+async fn the_consent_to_a_loss_holds_for_one_start() {
+    let mut stage = stopped_after_one_saga().await;
+    for _ in 0..2 {
+        stage.config.accept_lost_records = true;
+        start(&stage).await.unwrap().stop().await;
+        let refused = start(&stage).await.unwrap_err().to_string();
+        assert!(refused.contains("the last start has used it"), "{refused}");
+
+        stage.config.accept_lost_records = false;
+        start(&stage).await.unwrap().stop().await;
+    }
+}
+
+#[tokio::test]
 async fn without_creates_directory_no_log_begins_beside_the_owner_file() {
     let mut stage = stopped_after_one_saga().await;
     fs::remove_file(segment(&stage.config.data)).unwrap();

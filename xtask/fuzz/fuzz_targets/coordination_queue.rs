@@ -40,7 +40,9 @@ fn command(bytes: &[u8]) -> QueueCommand {
     let action = match bytes[0] % 12 {
         0 => {
             let key = (small < 3).then(|| "k".repeat(small.into()).into());
-            QueueAction::Send { body: bytes.to_vec().into(), key, delay_millis: millis }
+            let fingerprint = Some(millis % 2);
+            let body = bytes.to_vec().into();
+            QueueAction::Send { body, key, delay_millis: millis, fingerprint }
         }
         1 => QueueAction::Receive { timeout_millis: millis },
         2 => QueueAction::Ack { receipt },

@@ -86,8 +86,7 @@ const ACCIDENTS: &[Accident] = &[
     Accident { name: "deleted-roles", applies_to: replica::only, run: replica::deleted_roles },
 ];
 
-/// The entry points that also run as parts. An accident then strikes the directory of the host, and
-/// the status of the host must name it. The others share their code with one of these.
+/// The entry points for the accidents that strike one part of a host, and not all of it.
 const ON_HOSTS: [&str; 4] = ["node", "replica", "participant", "replicated"];
 
 const ACCIDENTS_OF_PARTS: &[Accident] = &[
@@ -98,7 +97,7 @@ const ACCIDENTS_OF_PARTS: &[Accident] = &[
 
 pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), String> {
     let alone = ACCIDENTS.iter().map(|accident| (accident, Hosting::Alone));
-    let hosted = ACCIDENTS.iter().chain(ACCIDENTS_OF_PARTS).map(|it| (it, Hosting::Hosted));
+    let hosted = ACCIDENTS_OF_PARTS.iter().map(|it| (it, Hosting::Hosted));
 
     // All cases share one queue, so that no accident waits for the slowest case of another.
     let mut queue = Vec::new();

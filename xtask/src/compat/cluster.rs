@@ -99,6 +99,23 @@ impl<'a> Cluster<'a> {
         self.spawn(node, program, command)
     }
 
+    /// Like [`start`](Self::start), with the node's command as the last arguments of `wrapper`.
+    pub(super) fn start_under(
+        &mut self,
+        mut wrapper: Command,
+        node: u64,
+        program: Program<'a>,
+    ) -> Result<(), String> {
+        let command = self.command(node, node, program);
+        wrapper.arg(command.get_program()).args(command.get_args());
+        self.spawn(node, program, wrapper)
+    }
+
+    /// Returns whether a signal has ended `node`.
+    pub(super) fn was_killed(&self, node: u64) -> bool {
+        self.processes.borrow_mut().exit_status(node).is_some_and(|status| status.code().is_none())
+    }
+
     /// Starts a process with the id of `original`, but the directory and the ports of [`CLONE`].
     pub(super) fn start_clone(
         &mut self,

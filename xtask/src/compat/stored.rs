@@ -5,6 +5,7 @@
 //! | `NAME.tar.xz` | the directories of the nodes, a dump of their database, or a backup |
 //! | `NAME.json` | the [`Answers`] of the released nodes; before 0.1.2, only the contents |
 
+mod kills;
 mod recording;
 
 use std::collections::BTreeMap;
@@ -41,7 +42,7 @@ pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), St
     let recordings = Recording::all();
     Recording::run(builder, report, "stored", &recordings, |recording, cluster| {
         let answers = read_answers(builder, recording)?;
-        unpack(builder, recording, cluster)?;
+        unpack(builder, recording, &answers, cluster)?;
         open(recording, &answers, cluster, recording.program(&today))?;
 
         let count: usize = answers.contents.values().map(Contents::len).sum();
@@ -49,6 +50,24 @@ pub(super) fn check(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), St
     });
 
     report.run("stored vectors", || read_vectors(builder));
+    Ok(())
+}
+
+pub(super) fn check_kills(builder: &Builder<'_>, report: &Report<'_>) -> Result<(), String> {
+    let today = builder.today()?;
+    let mut recordings = Recording::all();
+    recordings.retain(|it| {
+        it.ending == Ending::Killed && !matches!(it.first_part().kind, Kind::Database | Kind::Local)
+    });
+
+    Recording::run(builder, report, "kills in", &recordings, |recording, cluster| {
+        let answers = read_answers(builder, recording)?;
+        let program = recording.program(&today);
+        unpack(builder, recording, &answers, cluster)?;
+        let count = kills::kill_at_each_step(cluster, &answers.nodes, program)?;
+        open(recording, &answers, cluster, program)?;
+        Ok(format!("all keys are there after kills at {count} steps"))
+    });
     Ok(())
 }
 
@@ -79,11 +98,23 @@ fn read_answers(builder: &Builder<'_>, recording: &Recording) -> Result<Answers,
     })
 }
 
+/// Gives the nodes their ports and their data.
 fn unpack(
     builder: &Builder<'_>,
     recording: &Recording,
-    cluster: &Cluster<'_>,
+    answers: &Answers,
+    cluster: &mut Cluster<'_>,
 ) -> Result<(), String> {
+    let last_node = answers.nodes.last().ok_or("no node was recorded")?;
+    cluster.reserve_ports(if recording.ending == Ending::HalfAdded {
+        JOINER
+    } else {
+        *last_node
+    })?;
+    if let Some(first) = answers.first_port {
+        cluster.fix_ports(first)?;
+    }
+
     let archive = recording.path(builder, "tar.xz");
     succeed(Command::new("tar").current_dir(&cluster.directory).arg("-xJf").arg(archive))?;
 
@@ -106,11 +137,6 @@ fn open<'a>(
     program: Program<'a>,
 ) -> Result<(), String> {
     let is_half_added = recording.ending == Ending::HalfAdded;
-    let last_node = answers.nodes.last().ok_or("no node was recorded")?;
-    cluster.reserve_ports(if is_half_added { JOINER } else { *last_node })?;
-    if let Some(first) = answers.first_port {
-        cluster.fix_ports(first)?;
-    }
     for node in &answers.nodes {
         if recording.ending == Ending::Backup {
             start_restored(cluster, *node, program, &[])?;

@@ -180,7 +180,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     ///
     /// [`RequestError`] if no majority answers, or the value has another type.
     pub async fn read(&self) -> Result<Versioned<T>, RequestError> {
-        let Answer { state, .. } = self.request(|core, now| core.read(now)).await?;
+        let Answer { state, .. } = self.request(0, |core, now| core.read(now)).await?;
         let value = if state.version == Version(0) { None } else { Some(value_of(&state)?) };
         Ok(Versioned { version: state.version, value })
     }
@@ -194,7 +194,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     /// meanwhile, only a write or a compare-and-set settles that.
     pub async fn write(&self, value: T) -> Result<Version, RequestError> {
         let value = self.prepare_write(value).await?;
-        Ok(self.request(|core, now| core.write(now, value)).await?.state.version)
+        Ok(self.request(value.len(), |core, now| core.write(now, value)).await?.state.version)
     }
 
     /// Replaces the value if the version is `expected`, and returns the new version.
@@ -208,7 +208,8 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         value: T,
     ) -> Result<Version, CompareError> {
         let value = self.prepare_write(value).await?;
-        let answer = self.request(move |core, now| core.compare_and_set(now, expected, value));
+        let answer =
+            self.request(value.len(), move |core, now| core.compare_and_set(now, expected, value));
         let Answer { state, differs } = answer.await?;
         if differs {
             Err(CompareError::Differs { found: state.version })
@@ -226,7 +227,9 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     #[doc(alias = "propose")]
     pub async fn set_if_empty(&self, value: T) -> Result<T, RequestError> {
         let value = self.prepare_write(value).await?;
-        let answer = self.request(|core, now| core.compare_and_set(now, Version(0), value)).await?;
+        let answer = self
+            .request(value.len(), |core, now| core.compare_and_set(now, Version(0), value))
+            .await?;
         value_of(&answer.state)
     }
 
@@ -264,7 +267,7 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         let trials = self.running.environment().trials();
         if !trials.can_check_majority() {
             // Otherwise the write would wait for a majority, and reach it unchecked.
-            self.request(|core, now| core.read(now)).await?;
+            self.request(0, |core, now| core.read(now)).await?;
         }
         trials.check(&bytes, None, is_changed_in_echo::<T>).await?;
         Ok(bytes)
@@ -272,15 +275,17 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
 
     async fn request(
         &self,
+        bytes: usize,
         begin: impl FnOnce(&mut paxos::Register, Instant) -> Begun + Send + 'static,
     ) -> Result<Answer, RequestError> {
-        let outcome = self.running.request(|core, waiting, now, caller| match begin(core, now) {
-            Ok(request) => {
-                waiting.callers.insert(request, caller);
-            }
-            Err(Refused::Full { .. }) => caller.answer(Err(RequestError::Full)),
-            Err(refused) => caller.answer(Err(RequestError::refused(refused))),
-        });
+        let outcome =
+            self.running.request_of(bytes, |core, waiting, now, caller| match begin(core, now) {
+                Ok(request) => {
+                    waiting.callers.insert(request, caller);
+                }
+                Err(Refused::Full { .. }) => caller.answer(Err(RequestError::Full)),
+                Err(refused) => caller.answer(Err(RequestError::refused(refused))),
+            });
         match outcome.await? {
             Ok(state) => Ok(Answer { state, differs: false }),
             Err(Failed::Differs(state)) => Ok(Answer { state, differs: true }),

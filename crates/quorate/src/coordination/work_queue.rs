@@ -152,11 +152,12 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
     }
 
     /// Like [`send`](Self::send), with an idempotency key of 1 to 128 bytes. For five minutes, a
-    /// repeat of `key` in this queue adds nothing and returns the first id, whatever its job is.
+    /// repeat of `key` in this queue adds nothing and returns the first id.
     ///
     /// # Errors
     ///
-    /// [`QueueError`]. The call is safe to repeat after each of them.
+    /// [`QueueError::Mismatch`] if the key was used for another job, by the rules of
+    /// [`write_once`](crate::Node::write_once). The call is safe to repeat after each error.
     #[doc(alias = "deduplication")]
     pub async fn send_once(&self, key: &str, job: T) -> Result<JobId, QueueError> {
         self.add(Some(key.into()), job).await
@@ -373,7 +374,9 @@ impl<T: Serialize + DeserializeOwned + Send> WorkQueue<T> {
     async fn add(&self, key: Option<Arc<str>>, job: T) -> Result<JobId, QueueError> {
         let body =
             values::encode_value(&job).map_err(|reason| QueueError::Unwritable { reason })?;
-        match self.write(QueueAction::Send { body, key, delay_millis: millis(self.delay) }).await? {
+        let fingerprint = key.as_ref().and_then(|_| crate::codec::command_fingerprint(&job));
+        let delay_millis = millis(self.delay);
+        match self.write(QueueAction::Send { body, key, delay_millis, fingerprint }).await? {
             QueueAnswer::Sent(id) => Ok(id),
             _ => Err(QueueError::unfit_answer()),
         }

@@ -73,7 +73,7 @@ impl Replicated {
         }
 
         let part = self.running.environment().part();
-        part.list_host(NodeId(node), address).await.map_err(RequestError::not_ready)?;
+        part.list_host(NodeId(node), address).await?;
 
         let listing = Listing::Added(address.to_owned());
         let change = move |members: &mut Members| {

@@ -271,7 +271,7 @@ impl Replicated {
         let address = address.to_string();
         self.check_address(&address)?;
         let part = self.running.environment().part();
-        part.list_host(node, &address).await.map_err(|reason| RequestError::NotReady { reason })?;
+        part.list_host(node, &address).await?;
         self.list(node, Listing::Added(address)).await
     }
 

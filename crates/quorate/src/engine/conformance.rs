@@ -92,7 +92,7 @@ fn the_clock_and_the_idempotency_keys_keep_their_bytes() {
     let mut keys = KeyTable::default();
     keys.set_limits(KeyLimits::new(Duration::from_nanos(3), 2));
     keys.insert(CLAIM, Some(b"a"), Index(20));
-    keys.date(Index(20), Wall(6));
+    keys.start_retention(Index(20), Wall(6));
     keys.insert(Claim { client: 5, number: 0, fingerprint: None }, None, Index(21));
     let tables = Tables { time: Wall(7), keys: keys.stored().clone(), ..Tables::default() };
 

@@ -122,7 +122,7 @@ impl<R: Ranges> Sharded<R> {
         // The ranges explain a malformed address.
         if let Some(address) = address.as_ref().filter(|it| part.check_address(it).is_ok()) {
             let listed = part.list_host(node, address).await;
-            listed.map_err(|reason| ClientError::Refused { reason })?;
+            listed.map_err(|error| ClientError::Refused { reason: error.to_string() })?;
         }
 
         self.count(Kind::Change, self.ranges.change(node, address).await)?;

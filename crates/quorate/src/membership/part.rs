@@ -31,7 +31,7 @@ impl host::ClusterHost<crate::host::Marker> for Host {
             config.generation = runtime.wall_millis();
         }
         table.set("address", &mut config.address, |it| {
-            it.text()?.parse().map_err(|_| "write IP:port")
+            it.text()?.parse::<std::net::SocketAddr>().map_err(|_| "write IP:port")
         })?;
         table.set("probe_interval", &mut config.probe_interval, Value::duration)?;
         table.set("forget_after", &mut config.forget_after, Value::duration)?;

@@ -130,8 +130,7 @@ async fn with_host(
         // A known host keeps its address, because the change may be refused.
         Change::Add { node, .. } if part.hosts().contains_key(&node) => changing.await,
         Change::Add { node, address } => {
-            let listed = part.list_host(node, &address).await;
-            listed.map_err(|reason| RequestError::NotReady { reason })?;
+            part.list_host(node, &address).await?;
 
             let mut outcome = changing.await;
             if let Err(RequestError::Refused { reason }) = &mut outcome {

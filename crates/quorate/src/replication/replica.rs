@@ -184,9 +184,10 @@ impl Replica {
     ///
     /// See [`AppendError`]. At a backup, [`AppendError::primary`] names the replica to ask.
     pub async fn append(&self, data: Bytes, copies: Copies) -> Result<Appended, AppendError> {
-        let outcome = self.running.request(move |core, callers, called_at, caller| {
-            callers.append(core, Queued { data, copies, called_at, caller });
-        });
+        let outcome =
+            self.running.request_of(data.len(), move |core, callers, called_at, caller| {
+                callers.append(core, Queued { data, copies, called_at, caller });
+            });
         let outcome = outcome.await?;
 
         if matches!(outcome, Err(AppendError::Refused(primary::AppendError::DiskFull)))

@@ -279,6 +279,7 @@ impl Store {
     fn failure(error: &RequestError) -> Failed {
         match error {
             RequestError::NotReady { .. } => Refused::Held.into(),
+            RequestError::Full => Refused::Full.into(),
             _ => Failed::Stopped,
         }
     }
@@ -302,7 +303,8 @@ impl Store {
         operation: Operation,
         copies: Copies,
     ) -> Result<Found, Failed> {
-        let outcome = self.running.request(move |core, callers, called_at, caller| {
+        let bytes = key.len() + operation.bytes();
+        let outcome = self.running.request_of(bytes, move |core, callers, called_at, caller| {
             callers.call(core, Call { key, operation, copies, called_at, caller });
         });
         outcome.await.map_err(|error| Self::failure(&error))?

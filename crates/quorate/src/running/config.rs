@@ -22,7 +22,8 @@ pub struct CoreConfig {
     pub peers: BTreeMap<NodeId, String>,
     /// The name of the cluster.
     pub cluster: String,
-    /// The maximum number of requests in progress. Further callers wait (backpressure).
+    /// The maximum number of requests in progress. Further callers wait, at most for the
+    /// `request_timeout` of the host.
     pub max_requests: usize,
     /// Whether this start follows a [recovery](crate::host::HostBuilder::recover). The directory
     /// may then be an old copy, or its log may have corrupt or missing records, so the node may
@@ -69,7 +70,7 @@ impl CoreConfig {
         // The directory of a standalone handle may have another cluster name than its host.
         settings.set("cluster", &mut config.cluster, Value::text)?;
         settings.set("max_requests", &mut config.max_requests, Value::count)?;
-        settings.set("program", &mut config.program, |it| it.number().map(Some))?;
+        settings.set("program", &mut config.program, Value::number)?;
 
         check_name("cluster", &config.cluster)?;
         if !(1..=REQUESTS_MAX).contains(&config.max_requests) {

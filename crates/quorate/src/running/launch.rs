@@ -47,6 +47,7 @@ pub(crate) struct Started<P, A> {
     pub(crate) environment: Environment,
     pub(crate) ending: Ending,
     pub(crate) max_requests: usize,
+    pub(crate) request_timeout: std::time::Duration,
     /// Pauses the node for a backup. Weak, because a strong reference would keep the directory
     /// locked.
     pub(crate) barrier: Weak<Barrier>,
@@ -167,6 +168,7 @@ impl<S> OpenNode<S> {
             environment: self.environment.clone(),
             ending,
             max_requests: self.config.max_requests,
+            request_timeout: self.config.part.host_config().request_timeout,
             barrier: Arc::downgrade(&self.barrier),
         }
     }

@@ -10,6 +10,7 @@
 //! part poll 1,2,3                 a part and its initial members
 //! part sagas@2 2                  a local part at host 2
 //! host 4 1 added shop-4:7100      id, version of the entry, `added` or `removed`, address or `-`
+//! joined 1,2,4                    the hosts that have ever stored this identity
 //! restored poll 1798761600000     the time of the backup from which this host restored a part
 //! claim sagas@2 81 0 3 77 4096 0  the last `Claim` seen from a local part (see `claims.rs`)
 //! optional ..                     a line of a later version, which this one may drop
@@ -36,6 +37,8 @@ pub(super) struct Catalog {
     /// The initial members of each part, by the key from `key_of`.
     pub(super) parts: BTreeMap<String, BTreeSet<NodeId>>,
     pub(super) hosts: BTreeMap<NodeId, HostEntry>,
+    /// The hosts that have ever stored the identity.
+    pub(super) joined: BTreeSet<NodeId>,
     /// The time of the backup from which each part was restored, in milliseconds since 1970. Not
     /// merged, because it describes only this host.
     pub(super) restored: BTreeMap<String, u64>,
@@ -99,6 +102,7 @@ impl Catalog {
                     };
                     catalog.hosts.insert(NodeId(node.parse().ok()?), entry);
                 }
+                ["joined", hosts] => catalog.joined = parse_members(hosts)?,
                 ["restored", name, time] if is_part_name(name) => {
                     catalog.restored.insert(name.to_owned(), time.parse().ok()?);
                 }
@@ -133,6 +137,7 @@ impl Catalog {
     pub(super) fn merge(&mut self, other: &Self) {
         self.identity = self.identity.or(other.identity);
         self.is_version_1 = false;
+        self.joined.extend(&other.joined);
         for (key, members) in &other.parts {
             self.parts.entry(key.clone()).or_insert_with(|| members.clone());
         }
@@ -197,6 +202,9 @@ impl fmt::Display for Catalog {
             let state = if *is_removed { "removed" } else { "added" };
             let address = if address.is_empty() { "-" } else { address };
             writeln!(f, "host {} {version} {state} {address}", node.0)?;
+        }
+        if !self.joined.is_empty() {
+            writeln!(f, "joined {}", members_text(&self.joined))?;
         }
         for (name, time) in &self.restored {
             writeln!(f, "restored {name} {time}")?;

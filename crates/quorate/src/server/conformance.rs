@@ -118,11 +118,12 @@ fn answers_keep_their_bytes() {
     let catalog = item(&[CATALOG.as_bytes()]);
     let plans = b"\x01\x04\x01p\x013";
     let lists = [&b"\x01"[..], &item(&[&file]), plans, b"\x01\x02\x01*"].concat();
-    let old_data = item(&[THREE, b"\0"]);
+    let old_data = item(&[THREE, b"\0\x01"]);
     let survey: Survey = read(&[TWO, b"\x04shop\x031,2\x01\x01", &old_data, &catalog, &lists]);
     assert!(survey.survivors.contains("*"));
     assert_eq!(survey.planned["p"], [NodeId(3)].into());
-    assert_eq!(survey.old_data.unwrap().identity, Some(3));
+    let old_data = survey.old_data.unwrap();
+    assert_eq!((old_data.identity, old_data.is_anonymous), (Some(3), true));
     assert_eq!(survey.founding, super::Founding::OnLoopback);
     assert!(survey.catalog.hosts[&NodeId(3)].is_removed);
     assert_eq!(survey.catalog.identity, Some(0xab));

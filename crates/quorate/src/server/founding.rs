@@ -1,10 +1,14 @@
 //! Decides how a host gets the identity of its cluster. This module performs no I/O.
 //!
-//! | the directory of the host | it is established when |
-//! |---|---|
-//! | is empty, and a cluster lists the host | one of its peers has called it as a member |
-//! | is empty, like those of all its peers | `init` has asked the lowest of them |
-//! | has data, but no identity in version 2 of the catalog | a majority of its members has too |
+//! A host is *established* once version 2 of its catalog has an identity. It gets one in these
+//! ways:
+//!
+//! - An empty host joins a cluster that lists it, once one of its peers has called it as a member.
+//! - If all first members are empty, `init` asks the lowest one to found a cluster. On loopback,
+//! that
+//!   host does so unasked.
+//! - A host with old or restored data waits until a majority of its members runs with such data,
+//!   or until an operator recovers from it.
 //!
 //! An empty host trusts a cluster only if both sides have dialed each other. A member's call shows
 //! that the cluster has this id at this address. The host's own call shows that its settings mean
@@ -26,13 +30,25 @@ pub(super) struct OldData {
     pub(super) identity: Option<u64>,
     /// The stored members with their addresses. Empty until a part has been opened.
     pub(super) members: BTreeMap<NodeId, String>,
+    /// Whether the data stores no identity of a cluster. Only the node id and the cluster name can
+    /// then match it, so a cluster admits one such directory for each node.
+    pub(super) is_anonymous: bool,
+}
+
+impl OldData {
+    /// Returns whether a part has been opened. Until then, a missing identity is only unknown.
+    fn is_loaded(&self) -> bool {
+        !self.members.is_empty()
+    }
 }
 
 /// Why the hosts cannot found a new cluster.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) enum Obstacle {
     /// This host or a peer belongs to a cluster.
-    Founded(NodeId),
+    AlreadyMember(NodeId),
+    /// This host has called as a member of a cluster, but no peer has reported that cluster.
+    Invited(NodeId),
     /// These peers have not answered.
     Silent(BTreeSet<NodeId>),
     /// The text has the cause and the remedy.
@@ -41,7 +57,7 @@ pub(super) enum Obstacle {
 
 impl View {
     /// Returns the catalog that this host should store next, or `None` if it stays without a
-    /// cluster. If it founds one, that may get `new_identity`.
+    /// cluster. `new_identity` is used only if it founds one, and has no stored identity.
     pub(super) fn next_catalog(
         &self,
         new_identity: u64,
@@ -61,6 +77,7 @@ impl View {
             }
         }
 
+        catalog.joined.insert(self.own.node);
         for answer in self.answers.values() {
             if answer.catalog.identity == catalog.identity {
                 catalog.merge(&answer.catalog);
@@ -72,7 +89,7 @@ impl View {
     /// Checks that all first members run, are empty, and agree on who they are.
     pub(super) fn check_founding(&self) -> Result<(), Obstacle> {
         if let Some(member) = self.surveys().find(|survey| survey.catalog.identity.is_some()) {
-            return Err(Obstacle::Founded(member.node));
+            return Err(Obstacle::AlreadyMember(member.node));
         }
         if let Some(Survey { node, .. }) = self.surveys().find(|survey| survey.old_data.is_some()) {
             return Err(Obstacle::Other(format!(
@@ -85,6 +102,10 @@ impl View {
             return Err(Obstacle::Other(format!(
                 "{node} is set to only join a cluster: start the members of that cluster"
             )));
+        }
+
+        if let Some(caller) = self.invitations.keys().next() {
+            return Err(Obstacle::Invited(*caller));
         }
 
         // A silent host may have the data of an existing cluster.
@@ -125,17 +146,14 @@ impl View {
         }
 
         Some(match self.check_founding() {
-            Err(Obstacle::Founded(member)) => format!(
+            Err(Obstacle::AlreadyMember(member)) => format!(
                 "this host is empty, and the cluster of {member} has not called it: add {node} to \
                  that cluster, or correct its address there"
-            ),
-            _ if let Some(caller) = self.invitations.keys().next() => format!(
-                "this host is empty, and the cluster of {caller} lists it: to join that cluster, \
-                 list {caller} in `peers`"
             ),
             Err(Obstacle::Silent(silent)) if self.own.founding == Founding::OnLoopback => {
                 format!("a new cluster needs all its hosts: start {}", list(&silent))
             }
+            Err(Obstacle::Invited(caller)) => invited_by(caller),
             Err(Obstacle::Other(reason)) => reason,
             Ok(()) if self.surveys().all(|survey| survey.founding == Founding::OnLoopback) => {
                 "the hosts are founding the cluster".to_owned()
@@ -147,9 +165,8 @@ impl View {
     /// Returns the identity of a cluster that lists this host, and that one of its peers is in.
     fn inviting_cluster(&self) -> Option<u64> {
         let stored = self.own.old_data.as_ref().and_then(|old| old.identity);
-        let is_stored_identity_known =
-            self.own.old_data.as_ref().is_none_or(|old| !old.members.is_empty());
-        if !is_stored_identity_known {
+        let is_loaded = self.own.old_data.as_ref().is_none_or(OldData::is_loaded);
+        if !is_loaded || self.has_superseded_data() {
             return None;
         }
 
@@ -158,6 +175,14 @@ impl View {
             .filter_map(|answer| answer.catalog.identity)
             .filter(|identity| stored.is_none_or(|stored| stored == *identity))
             .find(|identity| self.invitations.values().any(|invited| invited == identity))
+    }
+
+    /// Returns whether this host has anonymous data, and a cluster has admitted another directory
+    /// under its id.
+    fn has_superseded_data(&self) -> bool {
+        let has_joined = |answer: &Survey| answer.catalog.joined.contains(&self.own.node);
+        self.own.old_data.as_ref().is_some_and(|old| old.is_anonymous)
+            && self.answers.values().any(has_joined)
     }
 
     /// Returns whether this host now founds a cluster on one machine.
@@ -169,23 +194,31 @@ impl View {
 
     /// Checks that this host may write version 2 of the catalog, which release 0.1 cannot read.
     fn check_migration(&self, old: &OldData) -> Result<(), String> {
-        if old.members.is_empty() {
+        if !old.is_loaded() {
             return Err("its members are unknown until the program opens a stored part".to_owned());
         }
         if self.own.survivors.iter().any(|name| name == ALL_PARTS) {
             return Ok(());
         }
+        if self.has_superseded_data() {
+            return Err(format!(
+                "its data is from release 0.1, and the cluster has admitted another directory of \
+                 {} already: correct `data`, or start this host on an empty directory",
+                self.own.node
+            ));
+        }
 
         // An empty member does not count: it may be a host on a wrong path.
         let has_same_data = |survey: &&Survey| match &survey.old_data {
-            Some(theirs) => theirs.identity == old.identity && !theirs.members.is_empty(),
+            Some(theirs) => theirs.identity == old.identity && theirs.is_loaded(),
             None => old.identity.is_some() && survey.catalog.identity == old.identity,
         };
         let mut missing: BTreeSet<NodeId> = old.members.keys().copied().collect();
         for survey in self.surveys().filter(has_same_data) {
             missing.remove(&survey.node);
         }
-        if 2 * missing.len() >= old.members.len() {
+        let present = old.members.len() - missing.len();
+        if 2 * present <= old.members.len() {
             return Err(format!(
                 "its data is restored or from release 0.1, and needs a majority of its members: \
                  stop all hosts, and start {} with such data and this release; if most are lost, \
@@ -195,13 +228,17 @@ impl View {
             ));
         }
 
-        // Without a stored identity, only one host may draw it.
-        let is_empty = |node: &NodeId| {
+        if old.identity.is_some() {
+            return Ok(());
+        }
+
+        // The lowest member that may have data draws the identity. A silent member may have data.
+        let is_known_empty = |node: &NodeId| {
             let answer = self.answers.get(node);
             answer.is_some_and(|it| it.old_data.is_none() && it.catalog.identity.is_none())
         };
-        match old.members.keys().find(|node| !is_empty(node)) {
-            Some(lowest) if old.identity.is_none() && *lowest != self.own.node => Err(format!(
+        match old.members.keys().find(|node| !is_known_empty(node)) {
+            Some(lowest) if *lowest != self.own.node => Err(format!(
                 "its data is restored or from release 0.1, and waits for {lowest} to run this \
                  release; if that host is lost, run `quorate recover --from {}`",
                 self.own.node.0
@@ -209,6 +246,15 @@ impl View {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns the cause and the remedy of [`Obstacle::Invited`].
+pub(super) fn invited_by(caller: NodeId) -> String {
+    format!(
+        "this host is empty, and the cluster of {caller} lists it: to join that cluster, list \
+         {caller} in `peers`; to found another one, remove this host from that cluster, and then \
+         restart this host"
+    )
 }
 
 const EMPTY: &str = "this host is empty: if it has run before, check `data` and its volume, and \

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use quorate_core::Timer as _;
 
 use super::admin::{AdminError, Request};
-use super::founding::Obstacle;
+use super::founding::{Obstacle, invited_by};
 use super::{Host, Shared};
 
 /// The outcome of an `init` that has not failed.
@@ -31,17 +31,25 @@ impl Host {
     /// # Errors
     ///
     /// [`AdminError`] if a first member does not answer within 5 s, has other peers, or has data
-    /// that belongs to no cluster yet. Nothing has changed then.
+    /// that belongs to no cluster yet. Nothing has changed then. If a disk or a connection fails
+    /// later, the cluster may exist, and a repeat tells you so.
     #[doc(alias = "bootstrap", alias = "found")]
     pub async fn init(&self) -> Result<Init, AdminError> {
         self.shared.init().await.map_err(AdminError::failed)
     }
 }
 
+/// What a survey of the first members has shown.
+#[derive(PartialEq)]
+enum FirstMembers {
+    AllEmpty,
+    HaveCluster,
+}
+
 impl Shared {
     /// Asks the lowest first member to found the cluster, so that two operators found only one.
     pub(super) async fn init(self: &Arc<Self>) -> Result<Init, String> {
-        if self.wait_for_first_members().await? == Init::Existed {
+        if self.wait_for_first_members().await? == FirstMembers::HaveCluster {
             self.wait_until_joined().await;
             return Ok(Init::Existed);
         }
@@ -58,7 +66,7 @@ impl Shared {
         if config.peers.keys().next() != Some(&config.node) {
             return Err(format!("{} has other peers: list the same at all hosts", config.node));
         }
-        if self.wait_for_first_members().await? == Init::Existed {
+        if self.wait_for_first_members().await? == FirstMembers::HaveCluster {
             return Ok(Init::Existed);
         }
 
@@ -70,24 +78,28 @@ impl Shared {
                 catalog.found(identity, &first_members);
             }
         });
-        stored.await.map_err(|error| format!("{} cannot store it: {error}", config.node))?;
+        let failed = |error| format!("{} cannot store the new identity: {error}", config.node);
+        stored.await.map_err(failed)?;
 
         let is_own = self.context.identity() == Some(identity);
         Ok(if is_own { Init::Founded } else { Init::Existed })
     }
 
-    /// Returns `Init::Founded` once a founding may begin. Waits briefly for silent hosts, because a
-    /// script calls `init` right after it has started them.
-    async fn wait_for_first_members(self: &Arc<Self>) -> Result<Init, String> {
+    /// Waits briefly for silent hosts, because a script calls `init` right after it has started
+    /// them.
+    async fn wait_for_first_members(self: &Arc<Self>) -> Result<FirstMembers, String> {
         let runtime = &self.context.runtime;
         let deadline = runtime.now() + START_WITHIN;
         loop {
             self.ask_all().await;
             match self.view().check_founding() {
-                Ok(()) => return Ok(Init::Founded),
-                Err(Obstacle::Founded(_)) => return Ok(Init::Existed),
+                Ok(()) => return Ok(FirstMembers::AllEmpty),
+                Err(Obstacle::AlreadyMember(_)) => return Ok(FirstMembers::HaveCluster),
                 Err(Obstacle::Other(reason)) => return Err(reason),
-                Err(Obstacle::Silent(_)) if runtime.now() < deadline => {}
+                // An invitation may come from the `init` of another operator, since the last
+                // survey.
+                Err(Obstacle::Silent(_) | Obstacle::Invited(_)) if runtime.now() < deadline => {}
+                Err(Obstacle::Invited(caller)) => return Err(invited_by(caller)),
                 Err(Obstacle::Silent(_)) => {
                     let silent = self.surveyor.unreachable().into_iter();
                     let reasons =
@@ -111,7 +123,7 @@ impl Shared {
                 runtime.sleep(POLL_INTERVAL).await;
             }
         };
-        runtime.within(START_WITHIN, joined).await;
+        runtime.within(JOIN_WITHIN, joined).await;
     }
 
     async fn ask_all(self: &Arc<Self>) {
@@ -120,7 +132,11 @@ impl Shared {
     }
 }
 
+/// The time for all first members to answer.
 const START_WITHIN: Duration = Duration::from_secs(5);
+
+/// How long `init` waits for the hosts to store the identity. They do so later without it.
+const JOIN_WITHIN: Duration = Duration::from_secs(5);
 
 /// Enough for `START_WITHIN`, one more survey, and a write.
 const FOUND_WITHIN: Duration = Duration::from_secs(20);

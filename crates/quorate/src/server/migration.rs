@@ -25,7 +25,8 @@ impl Shared {
 
         let mut stored_identity = None;
         if let Some(Roster { identity, members: of_part }) = roster {
-            stored_identity = identity;
+            // The identity of a part that has run on a host is not that of the host.
+            stored_identity = identity.filter(|_| part.0.is_standalone);
             for (node, address) in of_part {
                 members.insert(node, part.address_of(node).unwrap_or(address));
             }
@@ -34,6 +35,7 @@ impl Shared {
         let mut old_data = context.old_data.lock();
         let old = old_data.get_or_insert_default();
         old.identity = old.identity.or(stored_identity);
+        old.is_anonymous = part.0.is_standalone && old.identity.is_none();
         old.members.append(&mut members);
 
         // The part has only waited for a cluster, so the host counts as empty.

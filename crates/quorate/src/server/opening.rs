@@ -258,6 +258,7 @@ impl Plan {
             members,
             place,
             has_data,
+            is_standalone: matches!(stored, Stored::Standalone),
             has_existed: self.view.has_existed(&self.name, &self.kind),
             hold: Arc::new(Hold::new(is_held)),
             recovery: self.recovery,

@@ -45,6 +45,8 @@ pub(super) struct PartState {
     pub(super) peers: BTreeMap<NodeId, String>,
     /// Whether the directory had data when the part was opened.
     pub(super) has_data: bool,
+    /// Whether the data is from a standalone handle of release 0.1, and no host has released it.
+    pub(super) is_standalone: bool,
     /// Whether the cluster was known to have the part when it was opened.
     pub(super) has_existed: bool,
     /// Blocks connections and requests until the host lets the part start.

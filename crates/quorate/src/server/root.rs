@@ -54,7 +54,7 @@ impl HostDirectory {
         if catalog.is_version_1 || catalog.identity.is_none() {
             let identity = catalog.identity.take();
             if identity.is_some() || !stored_parts.is_empty() {
-                old_data = Some(OldData { identity, members: BTreeMap::new() });
+                old_data = Some(OldData { identity, ..OldData::default() });
             }
         }
         Ok(Self { lock, files, catalog, old_data, stored_parts })

@@ -11,4 +11,4 @@ mod variables;
 
 pub(crate) use quorate_transport::directory::ConfigError;
 pub use reader::Reader;
-pub use value::Value;
+pub use value::{ToValue, Value};

@@ -88,6 +88,8 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
         #[cfg(feature = "http")]
         services.extend(http_port.map(|port| port.serve(shared.clone())));
 
+        // Nothing is sent on these. Dropping the last `Host` closes `stop`, and dropping `end`
+        // completes `Host::stopped`.
         let (alive, stop) = mpsc::unbounded();
         let (end, ended) = oneshot::channel();
         runtime.spawn(run(Arc::clone(&shared), services, stop).map(|()| {
@@ -273,10 +275,11 @@ fn open_root(
 /// Runs the services until `stop` is closed and the parts have stopped.
 async fn run(shared: Arc<Shared>, services: Services, mut stop: UnboundedReceiver<()>) {
     // This is a guard so that the parts also stop if the runtime shuts down and drops this task.
-    let _parts = scopeguard::guard((), |()| {
+    let _stop_on_drop = scopeguard::guard((), |()| {
         let mut registry = shared.registry.lock();
         registry.is_stopping = true;
         let parts = std::mem::take(&mut registry.attached);
+        // The drop of a part may take this lock.
         drop(registry);
         drop(parts);
         shared.sessions.close_all();
@@ -284,13 +287,13 @@ async fn run(shared: Arc<Shared>, services: Services, mut stop: UnboundedReceive
 
     let stop_parts = async {
         stop.next().await;
-        let has_left = finish_own_removal(&shared).await;
+        let was_removed = finish_own_removal(&shared).await;
         shared.registry.lock().is_stopping = true;
         shared.sessions.close_all();
         let parts = shared.attached();
         let stops = join_all(parts.iter().map(|entry| entry.operations.stop()));
         shared.context.runtime.within(STOP_WITHIN, stops).await;
-        if has_left || shared.open_changes.load(Ordering::Relaxed) > 0 {
+        if was_removed || shared.open_changes.load(Ordering::Relaxed) > 0 {
             answer_open_changes(&shared).await;
         }
         shared.finish_writes().await;
@@ -299,8 +302,8 @@ async fn run(shared: Arc<Shared>, services: Services, mut stop: UnboundedReceive
     select(pin!(stop_parts), services.collect::<()>()).await;
 }
 
-/// Unlists this host if its cluster has removed a part, and returns whether it has. A program stops
-/// its host as soon as the part has ended, which may be before the removal is stored.
+/// Returns whether a part has lost its membership, and then removes this host from the catalog. A
+/// program stops its host as soon as the part has ended, which may be before the removal is stored.
 async fn finish_own_removal(shared: &Shared) -> bool {
     let removed = shared.attached().into_iter().find(|it| it.operations.was_removed());
     let Some(removed) = removed else { return false };

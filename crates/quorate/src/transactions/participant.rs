@@ -135,7 +135,8 @@ impl<R: Resource> Participant<R> {
             }
         }
 
-        let ended = self.running.request(|ledger, waiting, now, caller| {
+        let bytes = encoded.iter().map(|(_, work)| work.len()).sum();
+        let ended = self.running.request_of(bytes, |ledger, waiting, now, caller| {
             if let Err(error) = waiting.environment.check_log() {
                 return caller.answer(Err(error));
             }

@@ -247,6 +247,16 @@ fn a_job_of_another_type_is_reported_and_kept_and_blocks_no_other() {
 }
 
 #[test]
+fn a_key_adds_one_job_and_refuses_another_one() {
+    cluster().call(0, async |queue| {
+        let id = queue.send_once("order", 1).await.unwrap();
+        assert_eq!(queue.send_once("order", 1).await, Ok(id));
+        assert_eq!(queue.send_once("order", 2).await, Err(QueueError::Mismatch { id }));
+        assert_eq!(queue.stats().await.unwrap().ready, 1);
+    });
+}
+
+#[test]
 fn wrong_calls_are_permanent_errors_and_write_nothing() {
     #[derive(Default, Deserialize, Serialize)]
     struct Partial {

@@ -21,7 +21,7 @@ use quorate::crdt::{Replicated, Value};
 use quorate::host::HostBuilder;
 use quorate::replication::{Index, Replica, Store};
 use quorate::transactions::{Participant, Resource};
-use quorate::{Bytes, Host, HostConfig, NodeId};
+use quorate::{Bytes, Certainty as _, Host, HostConfig, NodeId};
 use quorate_crdt::OrSet;
 use quorate_membership::Cluster;
 use quorate_replication::Copies;
@@ -118,17 +118,36 @@ fn bootstrap(world: &World) -> [Service; 3] {
 }
 
 async fn write(services: &[Service; 3], number: u8) {
+    try_write(services, number).await.unwrap();
+}
+
+async fn try_write(services: &[Service; 3], number: u8) -> Result<(), quorate::Error> {
     let first = &services[0];
-    first.register.write(number).await.unwrap();
-    let primary = first.log.primary().await.unwrap();
+    first.register.write(number).await?;
+    let primary = first.log.primary().await?;
     let primary = services.iter().find(|it| it.host.node() == primary).unwrap();
-    primary.log.append(vec![number].into(), Copies::All).await.unwrap();
-    first.store.put([number], "value", Copies::All).await.unwrap();
-    first.cart().write(move |cart| cart.add(number)).await.unwrap();
-    first.bank.transact([1, 2, 3].map(|id| (NodeId(id), number))).await.unwrap();
+    primary.log.append(vec![number].into(), Copies::All).await?;
+    first.store.put([number], "value", Copies::All).await?;
+    first.cart().write(move |cart| cart.add(number)).await?;
+    first.bank.transact([1, 2, 3].map(|id| (NodeId(id), number))).await?;
     for service in services {
-        service.sagas.start(SagaId(number.into()), "trip", "").await.unwrap();
+        service.sagas.start(SagaId(number.into()), "trip", "").await?;
     }
+    Ok(())
+}
+
+#[test]
+fn one_error_keeps_the_certainty_of_each_part() {
+    let world = World::new(21);
+    let services = bootstrap(&world);
+    world.crash(2);
+    world.crash(3);
+    let error = world.time.run(try_write(&services, 2)).unwrap_err();
+    assert!(!error.is_definite() && !error.is_permanent(), "{error}");
+
+    let too_large = world.time.run(services[0].store.put("key", vec![0; 2 << 20], Copies::One));
+    let error = quorate::Error::from(too_large.unwrap_err());
+    assert!(error.is_definite() && error.is_permanent(), "{error}");
 }
 
 #[track_caller]

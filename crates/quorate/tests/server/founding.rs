@@ -122,6 +122,18 @@ fn init_needs_all_first_members_with_the_same_peers() {
 }
 
 #[test]
+fn init_founds_nothing_at_a_wiped_host_that_its_cluster_calls() {
+    let world = World::new(11);
+    let _hosts = world.bootstrap();
+    world.lose(3, &["_host", "notes"]);
+
+    let alone = world.start(config_among(3, &[3]));
+    world.pass(10);
+    let refusal = world.time.run(alone.init()).unwrap_err().to_string();
+    assert!(refusal.contains("the cluster of n1 lists it"), "{refusal}");
+}
+
+#[test]
 fn a_host_that_only_joins_is_no_first_member() {
     let world = world(4);
     let mut joining = config(3);
@@ -185,7 +197,7 @@ fn a_crdt_takes_local_writes_before_init_and_exchanges_them_afterwards() {
 
 #[test]
 fn a_new_host_at_the_address_of_a_member_exchanges_nothing() {
-    // Staging is founded before production calls it, or only afterwards.
+    // Production calls the host after staging was founded, or while it is still empty.
     for is_founded_first in [true, false] {
         let world = world(6);
         let start = |config| {
@@ -200,16 +212,22 @@ fn a_new_host_at_the_address_of_a_member_exchanges_nothing() {
 
         let staging = [2, 3].map(|id| start(config_among(id, &[2, 3])));
         insert(&world, &staging[0].0, 2).unwrap();
-        if !is_founded_first {
-            world.pass(30);
+        if is_founded_first {
+            assert_eq!(world.time.run(staging[0].1.init()).unwrap(), Init::Founded);
         }
-        assert_eq!(world.time.run(staging[0].1.init()).unwrap(), Init::Founded);
         world.pass(30);
 
         assert_eq!(items(&world, &production[0].0), 1);
-        assert_eq!(staging.each_ref().map(|(node, _)| items(&world, node)), [1; 2]);
-        assert_reports(&world, &production[0].1, "n2: it belongs to another cluster");
-        assert!(world.time.run(staging[0].1.status()).refused > 0);
+        let staged = staging.each_ref().map(|(node, _)| items(&world, node));
+        if is_founded_first {
+            assert_eq!(staged, [1, 1]);
+            assert_reports(&world, &production[0].1, "n2: it belongs to another cluster");
+            assert!(world.time.run(staging[0].1.status()).refused > 0);
+        } else {
+            assert_eq!(staged, [1, 0]);
+            let refusal = world.time.run(staging[0].1.init()).unwrap_err().to_string();
+            assert!(refusal.contains("the cluster of n1 lists it"), "{refusal}");
+        }
     }
 }
 

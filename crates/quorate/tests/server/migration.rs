@@ -7,7 +7,7 @@ use std::path::Path;
 use futures::future::join_all;
 use quorate::crdt::{OrSet, Replicated};
 use quorate::{Host, Node};
-use quorate_harness::wait_async;
+use quorate_harness::{copy_directory, wait_async};
 
 use crate::site::{Site, Words, stop_all, until, words, write};
 
@@ -74,12 +74,64 @@ async fn old_crdts_agree_on_one_identity_and_keep_their_values() {
     for id in 1..=3 {
         make_standalone(&site.path(id));
     }
+    copy_directory(&site.path(3), &site.path("other")).unwrap();
 
     let nodes = join_all([3, 2, 1].map(start)).await;
     nodes[0].value::<OrSet<u64>>("set").write(|set| set.add(2)).await.unwrap();
     for node in &nodes {
         wait_async::until(async || count(node).await == Ok(2)).await;
     }
+
+    // Nothing shows that a second old directory of n3 is from this cluster.
+    nodes[0].stop().await;
+    site.empty(3);
+    fs::rename(site.path("other"), site.path(3)).unwrap();
+    let second = start(3).await;
+    wait_async::until(async || second.status().to_string().contains("has admitted another")).await;
+    assert!(!is_migrated(&site.path(3)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_majority_of_superseded_directories_founds_no_second_cluster() {
+    let site = Site::new();
+    let start = async |id| Replicated::start(site.config(id)).await.unwrap();
+    let copy = |id| site.path(format!("copy of {id}"));
+    let run_once = async || {
+        let nodes = join_all([1, 2, 3].map(start)).await;
+        for node in &nodes {
+            node.ready().await.unwrap();
+        }
+        join_all(nodes.iter().map(Replicated::stop)).await;
+    };
+
+    run_once().await;
+    for id in 1..=3 {
+        make_standalone(&site.path(id));
+        copy_directory(&site.path(id), &copy(id)).unwrap();
+    }
+    run_once().await;
+
+    let _third = start(3).await;
+    for id in [1, 2] {
+        site.empty(id);
+        fs::rename(copy(id), site.path(id)).unwrap();
+    }
+    for node in [start(2).await, start(1).await] {
+        wait_async::until(async || node.status().to_string().contains("has admitted another"))
+            .await;
+    }
+    assert!(!is_migrated(&site.path(1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_with_data_copies_a_deleted_catalog_from_its_peers() {
+    let site = Site::new();
+    let nodes = site.start_three::<Words>().await;
+    write(&nodes[2], "tea").await;
+    nodes[2].stop().await;
+
+    fs::remove_file(site.path(3).join("host.catalog")).unwrap();
+    assert_eq!(words(&site.start::<Words>(3).await).await, "tea");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::executor::block_on;
 use futures::future::{join_all, pending};
@@ -26,6 +27,23 @@ fn more_callers_than_the_limit_wait_and_need_no_runtime() {
     let numbers = block_on(join_all((0..200).map(|_| add(&node, "tea"))));
     assert!(numbers.iter().all(Result::is_ok));
     assert_eq!(block_on(all(&node)).len(), 200);
+}
+
+#[tokio::test]
+async fn a_request_without_room_for_its_bytes_ends_as_full_in_time() {
+    let site = Site::new();
+    let mut config = node_config(&site, 1, &[1]);
+    config.request_timeout = Duration::from_millis(100);
+    let node = start(config).await.unwrap();
+    add(&node, "tea").await.unwrap();
+
+    let hold = |key| {
+        node.request_of(200 << 20, move |_, writers, _, caller| _ = writers.0.insert(key, caller))
+    };
+    let mut first = pin!(hold(8));
+    assert!(poll!(&mut first).is_pending());
+    assert_eq!(ends(hold(9)).await, Err(RequestError::Full));
+    assert_eq!(add(&node, "milk").await, Ok(2));
 }
 
 #[tokio::test]

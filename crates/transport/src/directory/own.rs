@@ -114,6 +114,29 @@ impl OwnDirectory {
         Ok((opened, upkeep))
     }
 
+    /// Refuses `accept_lost_records` if the last start has had it too. It would otherwise stay on,
+    /// and excuse the next accident.
+    pub(super) fn check_consent(&self, config: &Config) -> Result<(), StartError> {
+        if config.accept_lost_records && config.place.has(ACCEPTED).map_err(config.failed())? {
+            let reason = format!(
+                "the last start has used it: unset it, or delete the file {ACCEPTED} to accept \
+                 another loss"
+            );
+            return Err(StartError::Invalid { key: "accept_lost_records", reason });
+        }
+        Ok(())
+    }
+
+    /// Stores whether this start, which has succeeded, has had `accept_lost_records`.
+    pub(super) fn note_consent(&self, config: &Config) -> Result<(), StartError> {
+        let noted = if config.accept_lost_records {
+            self.files.replace(ACCEPTED, b"")
+        } else {
+            self.files.remove(ACCEPTED)
+        };
+        noted.map_err(config.failed())
+    }
+
     /// Appends `record` to the closed log, to tell a core that repairs rollbacks of one.
     ///
     /// # Errors
@@ -231,6 +254,9 @@ fn is_data(name: &str) -> bool {
 
 /// The file in which a node with peers keeps the ids of its own directory and of theirs.
 pub const PEERS_FILE: &str = "PEERS";
+
+/// The empty file that exists while the last start has had `accept_lost_records`.
+const ACCEPTED: &str = "ACCEPTED";
 
 /// The subdirectories in which a `Replica` keeps its logs.
 const SUBDIRECTORIES: [&str; 2] = ["log", "roles"];

@@ -133,9 +133,11 @@ where
         if !config.creates_directory {
             directory.require_log(&config)?;
         }
+        directory.check_consent(&config)?;
         let (log, upkeep) = directory.open(&config, &runtime, || open_log(&config, &runtime))?;
         let (core, application) =
             log.replay(&config, |records| build(Start { records, runtime: &runtime, health }))?;
+        directory.note_consent(&config)?;
         let (driver, commands) =
             Driver::new(core, health.observe(application), POSTED_COMMANDS_MAX);
         #[cfg(feature = "tracing")]

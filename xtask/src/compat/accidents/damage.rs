@@ -189,12 +189,8 @@ pub(super) fn deleted_logs(trial: &mut Trial<'_, '_>) -> Result<String, String> 
         trial.cluster.kill_all();
     }
     if let Some(backup) = backup {
-        // Hosts are restored together.
-        let last = if trial.is_on_hosts() { 3 } else { 1 };
-        for node in 1..=last {
-            files::remove_directory(&trial.cluster.data(node))?;
-            trial.restart_with(node, &format!("--restore={backup}"))?;
-        }
+        files::remove_directory(&trial.cluster.data(1))?;
+        trial.restart_with(1, &format!("--restore={backup}"))?;
         trial.expect_all_writes()?;
     }
     Ok("the nodes acknowledge no write, and found no empty cluster".to_owned())

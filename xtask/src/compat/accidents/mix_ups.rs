@@ -4,13 +4,13 @@ use super::Defense;
 use super::trial::Trial;
 use crate::compat::files;
 
-/// All nodes start without their volumes, and have `creates_directory` turned off.
+/// All nodes start without their volumes, as a deployment that needs `init`.
 pub(super) fn wrong_paths(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     unmount_all(trial)?;
     for node in 1..=3 {
         trial.restart_with(node, "--needs-init")?;
     }
-    trial.expect_all_held("correct `data`")?;
+    trial.expect_all_held("check `data`")?;
     trial.cluster.kill_all();
 
     for node in 1..=3 {
@@ -36,7 +36,7 @@ pub(super) fn other_cluster(trial: &mut Trial<'_, '_>) -> Result<String, String>
     trial.restore_snapshot(2)?;
     trial.start_nodes(&[1, 2, 3])?;
     for node in [1, 2] {
-        let refusals = ["from different clusters", "OtherCluster", "n3 belongs to another cluster"];
+        let refusals = ["OtherCluster", "belongs to another cluster"];
         trial.expect_report(node, &refusals)?;
     }
     if trial.defense != Defense::Refuse {
@@ -57,19 +57,16 @@ pub(super) fn other_cluster(trial: &mut Trial<'_, '_>) -> Result<String, String>
 
 /// A node loses its disk, and is restored from a backup while the other nodes work.
 pub(super) fn restore(trial: &mut Trial<'_, '_>) -> Result<String, String> {
-    // Hosts restore a `Node` only at its lowest member.
-    let (node, stopped) =
-        if trial.is_on_hosts() { (1, "its former cluster runs") } else { (3, "stopped: ") };
     let backup = trial.take_backup()?;
     trial.put("late")?;
-    trial.cluster.kill(node);
-    files::remove_directory(&trial.cluster.data(node))?;
+    trial.cluster.kill(3);
+    files::remove_directory(&trial.cluster.data(3))?;
     trial.put("without-it")?;
 
-    trial.restart_with(node, &format!("--restore={backup}"))?;
-    trial.expect_report(node, &[stopped])?;
+    trial.restart_with(3, &format!("--restore={backup}"))?;
+    trial.expect_report(3, &["another cluster", "stopped: "])?;
 
-    trial.restart_empty(node)?;
+    trial.restart_empty(3)?;
     trial.put("last")?;
     trial.expect_all_writes()?;
     Ok("the restored node serves nothing, and the majority keeps its writes".to_owned())

@@ -136,13 +136,13 @@ impl<'a, 'b> Trial<'a, 'b> {
         Ok(path)
     }
 
-    pub(super) fn is_on_hosts(&self) -> bool {
-        self.program.hosting != Hosting::Alone
-    }
-
     /// Returns the directory of the handle, which is below that of its host.
     pub(super) fn handle_data(&self, node: u64) -> PathBuf {
-        self.cluster.data(node).join(if self.is_on_hosts() { PART } else { "main" })
+        self.cluster.data(node).join(if self.program.hosting == Hosting::Alone {
+            "main"
+        } else {
+            PART
+        })
     }
 
     pub(super) fn snapshot(&self, node: u64) -> PathBuf {

@@ -41,14 +41,40 @@ pub enum QueueCommand {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[non_exhaustive]
 pub enum QueueAction {
-    Send { body: Bytes, key: Option<Arc<str>>, delay_millis: u64 },
-    Receive { timeout_millis: u64 },
-    Ack { receipt: Receipt },
-    Nack { receipt: Receipt, delay_millis: u64 },
-    Reject { receipt: Receipt, reason: String },
-    Extend { receipt: Receipt, timeout_millis: u64 },
-    RequeueDead { first: JobId, end: JobId },
-    PurgeDead { first: JobId, end: JobId },
+    Send {
+        body: Bytes,
+        key: Option<Arc<str>>,
+        delay_millis: u64,
+        /// Of the job, if it has a key. Release 0.1 has written none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        fingerprint: Option<u64>,
+    },
+    Receive {
+        timeout_millis: u64,
+    },
+    Ack {
+        receipt: Receipt,
+    },
+    Nack {
+        receipt: Receipt,
+        delay_millis: u64,
+    },
+    Reject {
+        receipt: Receipt,
+        reason: String,
+    },
+    Extend {
+        receipt: Receipt,
+        timeout_millis: u64,
+    },
+    RequeueDead {
+        first: JobId,
+        end: JobId,
+    },
+    PurgeDead {
+        first: JobId,
+        end: JobId,
+    },
     Purge,
     SetLimits(QueueLimits),
 }

@@ -38,6 +38,12 @@ pub enum QueueError {
         /// The number of dead letters, which no worker removes.
         dead: u64,
     },
+    /// The idempotency key was used for another job. This one was not added.
+    #[error("the idempotency key was used for job {id}, which differs from this one")]
+    Mismatch {
+        /// The job that has the key.
+        id: JobId,
+    },
     /// The queue has reached [`max_keys`](super::QueueLimits::max_keys).
     #[error("the queue has {max} idempotency keys: wait until some expire, or raise `max_keys`")]
     TooManyKeys {
@@ -116,6 +122,7 @@ impl QueueError {
     pub fn is_permanent(&self) -> bool {
         match self {
             Self::StaleReceipt { .. }
+            | Self::Mismatch { .. }
             | Self::TooLarge { .. }
             | Self::Invalid { .. }
             | Self::Unwritable { .. }

@@ -70,6 +70,8 @@ struct Key {
     queue: Arc<str>,
     text: Arc<str>,
     timer: Timer,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    fingerprint: Option<u64>,
 }
 
 /// The clock lags by an unknown time between ticks, so only a tick can start a timer.
@@ -137,7 +139,8 @@ impl QueueStore {
         check_name(&name)?;
         action.check()?;
         match action {
-            QueueAction::Send { body, key, delay_millis } => {
+            QueueAction::Send { body, key, delay_millis, fingerprint } => {
+                let key = key.map(|text| (text, fingerprint));
                 return self.send(name, body, key, delay_millis).map(QueueAnswer::Sent);
             }
             QueueAction::Receive { timeout_millis } => {
@@ -185,18 +188,23 @@ impl QueueStore {
         &mut self,
         name: Arc<str>,
         body: Bytes,
-        key: Option<Arc<str>>,
+        key: Option<(Arc<str>, Option<u64>)>,
         delay_millis: u64,
     ) -> Result<JobId, QueueError> {
         // A repeat succeeds even if its first copy has filled the queue.
-        if let Some(id) = key.as_ref().and_then(|key| self.index.keys.get(&name)?.get(key)) {
-            return Ok(*id);
+        if let Some((text, fingerprint)) = &key
+            && let Some(id) = self.index.keys.get(&name).and_then(|keys| keys.get(text))
+        {
+            let first = self.stored.keys.get(id).and_then(|key| key.fingerprint);
+            let differs = first.zip(*fingerprint).is_some_and(|(first, second)| first != second);
+            return if differs { Err(QueueError::Mismatch { id: *id }) } else { Ok(*id) };
         }
         self.check_room(&name, body.len() as u64, key.is_some())?;
         let queue = self.open(name)?;
         let id = JobId(self.new_number());
-        if let Some(text) = key {
-            let key = Key { queue: Arc::clone(&queue), text, timer: self.new_timer(KEY_MILLIS) };
+        if let Some((text, fingerprint)) = key {
+            let timer = self.new_timer(KEY_MILLIS);
+            let key = Key { queue: Arc::clone(&queue), text, timer, fingerprint };
             self.insert_key(id, key);
         }
         let stage = self.ready_after(delay_millis);

@@ -5,7 +5,7 @@ use quorate_transport::tcp::AddressError;
 use quorate_wal::data_dir::Place;
 
 use super::{HELD, NodeConfig};
-use crate::server::{self, Part, PartConfig, StoppedHost, Tuning};
+use crate::server::{self, Part, PartConfig, StoppedHost, Tuning, Value};
 use crate::{ConfigError, StartError};
 
 impl NodeConfig {
@@ -50,7 +50,7 @@ impl NodeConfig {
             self.cluster = host.cluster.parse().ok();
         }
         self.cluster = cluster.or(self.cluster);
-        table.set("cluster", &mut self.cluster, |it| it.number().map(Some))?;
+        table.set("cluster", &mut self.cluster, Value::number)?;
 
         self.tuning.read(&mut table)?;
         table.check_rest()

@@ -40,22 +40,25 @@ impl ClientConfig {
     }
 
     fn read(mut file: Reader) -> Result<Self, ConfigError> {
-        let addresses = file.take("addresses", Value::texts)?;
-        let mut config = Self::new(addresses.clone().unwrap_or_default());
-        file.set("timeout", &mut config.timeout, Value::duration)?;
-        file.set("max_writes", &mut config.max_writes, Value::count)?;
-        config.identity = file.take("identity", identity)?;
-        config.part = file.take("part", Value::text)?;
-        #[cfg(feature = "tls")]
-        {
-            config.tls = file.take_tls()?;
-        }
-        #[cfg(not(feature = "tls"))]
-        file.refuse_tls()?;
-
+        let mut config = Self::new(None::<String>);
+        config.describe(&mut file)?;
         file.check_rest()?;
-        file.require("addresses", addresses)?;
+        file.require(&["addresses"])?;
         Ok(config)
+    }
+
+    /// Sets each field that has a key.
+    fn describe(&mut self, file: &mut Reader) -> Result<(), ConfigError> {
+        file.set("addresses", &mut self.addresses, Value::texts)?;
+        file.set("timeout", &mut self.timeout, Value::duration)?;
+        file.set("max_writes", &mut self.max_writes, Value::count)?;
+        file.set("identity", &mut self.identity, identity)?;
+        file.set("part", &mut self.part, Value::text)?;
+
+        #[cfg(feature = "tls")]
+        return file.set_tls(&mut self.tls);
+        #[cfg(not(feature = "tls"))]
+        file.refuse_tls()
     }
 }
 

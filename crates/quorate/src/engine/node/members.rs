@@ -1,7 +1,7 @@
 //! The methods that add and remove nodes, and move the leadership.
 
 use quorate_consensus::raft::ChangeError;
-use quorate_core::NodeId;
+use quorate_core::{NodeId, RequestError};
 
 use super::{AnyNode, Node};
 use crate::engine::admin::meter::Kind;
@@ -173,7 +173,11 @@ impl AnyNode {
         if let Some(part) = &self.config.part {
             self.check_address(member.node, &member.address).await?;
             let listed = part.list_host(member.node, &member.address).await;
-            listed.map_err(|_| WriteError::NoLeader)?;
+            listed.map_err(|error| match error {
+                RequestError::DiskFull => WriteError::DiskFull,
+                RequestError::Stopped => WriteError::Stopped,
+                _ => WriteError::NoLeader,
+            })?;
         }
         self.change(Content::Member { member, is_forced: false }).await
     }

@@ -1,5 +1,8 @@
 //! The idempotency keys of `write_once`, each with the fingerprint of its command and its answer.
 //!
+//! A key is a client and a number. A text key is a client of its own. A *claim* is a key with the
+//! fingerprint of a command, and a *record* is a claim with its answer.
+//!
 //! Keys are kept in *pages*, in the order of their entries. The first stamp of the replicated clock
 //! that was read after the last entry of a page *dates* that page. When the table is full, its
 //! oldest page is dropped if it is older than the retention. Otherwise, the new key is refused.
@@ -107,8 +110,9 @@ impl KeyTable {
         }
 
         let KeyLimits { retention_nanos, max_bytes } = self.stored.limits;
-        // The next request of a client takes the place of its last one.
-        while self.bytes - self.record(claim.client).map_or(0, Record::bytes) >= max_bytes {
+        // The new record replaces the last one of its client. Its size is not known yet, so the
+        // table may exceed the limit by one record.
+        while self.bytes_without(claim.client) >= max_bytes {
             if !self.drop_expired_page(time) {
                 let retention = Duration::from_nanos(retention_nanos);
                 return Verdict::Refused(WriteError::TooManyKeys { max_bytes, retention });
@@ -133,15 +137,16 @@ impl KeyTable {
         self.bytes += record.bytes();
         self.page_numbers.insert(claim.client, number);
         let page = Arc::make_mut(self.stored.pages.entry(number).or_default());
+        // A page expires with its newest key, so it needs a new date.
         page.date = None;
         page.last_index = index;
         page.push(record);
     }
 
-    /// Begins the retention of the keys up to the entry `after`, at the replicated `time`.
-    pub(crate) fn date(&mut self, after: Index, time: Wall) {
+    /// Begins the retention of the keys up to the entry `last`, at the replicated `time`.
+    pub(crate) fn start_retention(&mut self, last: Index, time: Wall) {
         let undated = self.stored.pages.values_mut().rev().take_while(|page| page.date.is_none());
-        for page in undated.filter(|page| page.last_index <= after) {
+        for page in undated.filter(|page| page.last_index <= last) {
             Arc::make_mut(page).date = Some(time);
         }
     }
@@ -152,6 +157,10 @@ impl KeyTable {
 
     pub(crate) const fn stored(&self) -> &StoredKeys {
         &self.stored
+    }
+
+    fn bytes_without(&self, client: u128) -> u64 {
+        self.bytes - self.record(client).map_or(0, Record::bytes)
     }
 
     fn record(&self, client: u128) -> Option<&Record> {
@@ -254,7 +263,7 @@ impl Wire for StoredKeys {
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let limits = KeyLimits::decode(input)?;
         let mut pages = Pages::new();
-        for _ in 0..varint::take_count("pages", 4, input)? {
+        for _ in 0..varint::take_count("pages", ENCODED_PAGE_BYTES_MIN, input)? {
             let number = varint::take("page", input)?;
             pages.insert(number, Arc::new(Page::decode(input)?));
         }
@@ -292,7 +301,7 @@ impl Wire for Page {
         let date = decode_option("date", input)?.map(Wall);
         let last_index = Index(varint::take("last index", input)?);
         let mut page = Self { date, last_index, ..Self::default() };
-        for _ in 0..varint::take_count("keys", 19, input)? {
+        for _ in 0..varint::take_count("keys", ENCODED_RECORD_BYTES_MIN, input)? {
             let claim = Claim::decode(input)?;
             let answer = decode_option::<Bytes>("answer", input)?;
             page.push(Record { claim, answer: answer.as_deref().map(Box::from) });
@@ -328,6 +337,9 @@ const PAGE_BYTES_MAX: u64 = 16 << 10;
 /// The number of pages that a full table has at least, if it has room for as many keys.
 const PAGES_MIN: u64 = 64;
 
+const ENCODED_PAGE_BYTES_MIN: usize = 4;
+const ENCODED_RECORD_BYTES_MIN: usize = 19;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -345,7 +357,7 @@ mod tests {
         let mut table = KeyTable::default();
         for now in 0..700 {
             // A stamp dates the keys of the second before the last one.
-            table.date(Index(now.max(2) - 2), second(now));
+            table.start_retention(Index(now.max(2) - 2), second(now));
             for client in u128::from(now) * 1000..u128::from(now + 1) * 1000 {
                 assert_eq!(table.admit(claim(client, 0), second(now)), Verdict::New, "at {now} s");
                 table.insert(claim(client, 0), Some(&[7; 90]), Index(now));
@@ -360,8 +372,8 @@ mod tests {
         let mut table = KeyTable::default();
         table.set_limits(KeyLimits::new(Duration::from_secs(10), 1));
         table.insert(claim(1, 0), None, Index(5));
-        table.date(Index(4), second(0));
-        table.date(Index(5), second(100));
+        table.start_retention(Index(4), second(0));
+        table.start_retention(Index(5), second(100));
         assert!(matches!(table.admit(claim(2, 0), second(109)), Verdict::Refused(_)));
         assert_eq!(table.admit(claim(2, 0), second(110)), Verdict::New);
     }

@@ -139,7 +139,7 @@ impl Replicated {
             }
             Entry::Clock(stamp) => {
                 self.time = self.time.max(stamp.time);
-                self.keys.date(stamp.after, self.time);
+                self.keys.start_retention(stamp.after, self.time);
                 self.state.note_time(self.time.into());
                 Ok(Effect::None)
             }

@@ -45,6 +45,17 @@ pub(super) enum Operation {
 
 type Outcome = Result<Found, Failed>;
 
+impl Operation {
+    pub(super) const fn bytes(&self) -> usize {
+        match self {
+            Self::Put(value)
+            | Self::Replace { value: Some(value), .. }
+            | Self::Accept { value, .. } => value.len(),
+            _ => 0,
+        }
+    }
+}
+
 impl Callers {
     pub(super) const fn new(
         request_timeout: Duration,

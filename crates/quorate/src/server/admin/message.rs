@@ -13,7 +13,7 @@
 //! part                        name | kind | bool live | bool ready | reason or "" | summary
 //!                             | list of u64 members | list of unreachable | list of warnings
 //! founding                    0 by `init` | 1 on loopback | 2 never
-//! old data                    u64 identity or 0 | list of hosts
+//! old data                    u64 identity or 0 | list of hosts | bool anonymous
 //! plan                        name | members in the settings, such as "1,2"
 //! host, unreachable           u64 node | text
 //! list                        varint count | items, each with its length as a varint
@@ -95,11 +95,13 @@ impl Wire for OldData {
     fn encode(&self, out: &mut BytesMut) {
         self.identity.unwrap_or(0).encode(out);
         put_texts_by_node(&self.members, out);
+        self.is_anonymous.encode(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let identity = Some(u64::decode(input)?).filter(|identity| *identity != 0);
-        Ok(Self { identity, members: take_texts_by_node(input)? })
+        let members = take_texts_by_node(input)?;
+        Ok(Self { identity, members, is_anonymous: bool::decode(input)? })
     }
 }
 

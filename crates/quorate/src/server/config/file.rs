@@ -74,52 +74,44 @@ impl Config {
     }
 
     pub(crate) fn read(mut file: Reader) -> Result<Self, ConfigError> {
-        // Required settings get placeholders for now. Missing ones are reported at the end.
-        let node = file.take("node", Value::node)?;
-        let data = file.take_path("data")?;
-        let peers = file.take("peers", Value::peers)?;
-        let mut config = Self::new(
-            node.unwrap_or(NodeId(0)),
-            data.clone().unwrap_or_default(),
-            peers.clone().unwrap_or_default(),
-        );
+        let mut config = Self::new(NodeId(0), "", None::<(NodeId, String)>);
         // A file describes a deployment, which only an operator may found.
         config.founding = Founding::ByInit;
+        config.describe(&mut file)?;
 
-        config.listen = file.take("listen", Value::text)?;
-        config.client_address = file.take("client_address", Value::text)?;
-        file.set("cluster", &mut config.cluster, Value::name)?;
-        file.set("trusts_network", &mut config.trusts_network, Value::flag)?;
-        config.http_address = file.take("http_address", Value::text)?;
-        config.tuning.read(&mut file)?;
-        for (name, table) in file.take_parts() {
-            config.parts.insert(name, PartConfig::read(table)?);
+        for (name, mut table) in file.take_parts() {
+            let part = config.parts.entry(name).or_default();
+            part.describe(&mut table)?;
+            part.rest = table;
         }
+        file.check_rest()?;
+        file.require(&["node", "data", "peers"])?;
+        Ok(config)
+    }
+
+    /// Sets each field that has a key, apart from `parts`.
+    pub(crate) fn describe(&mut self, file: &mut Reader) -> Result<(), ConfigError> {
+        file.set("node", &mut self.node, Value::node)?;
+        file.set_path("data", &mut self.data)?;
+        file.set("peers", &mut self.peers, Value::peers)?;
+        file.set("listen", &mut self.listen, Value::text)?;
+        file.set("client_address", &mut self.client_address, Value::text)?;
+        file.set("cluster", &mut self.cluster, Value::name)?;
+        file.set("trusts_network", &mut self.trusts_network, Value::flag)?;
+        file.set("http_address", &mut self.http_address, Value::text)?;
+        self.tuning.read(file)?;
 
         #[cfg(feature = "tls")]
-        {
-            config.tls = file.take_tls()?;
-        }
+        return file.set_tls(&mut self.tls);
         #[cfg(not(feature = "tls"))]
-        file.refuse_tls()?;
-
-        // A misspelled key explains a missing one, so it is reported first.
-        file.check_rest()?;
-        file.require("node", node)?;
-        file.require("data", data)?;
-        file.require("peers", peers)?;
-        Ok(config)
+        file.refuse_tls()
     }
 }
 
 impl PartConfig {
-    fn read(mut table: Reader) -> Result<Self, ConfigError> {
-        Ok(Self {
-            members: table.take("members", Value::nodes)?,
-            data: table.take_path("data")?,
-            // The handle reads this key, so that other kinds of parts refuse it.
-            cluster: None,
-            rest: table,
-        })
+    /// Sets the fields that each kind of part has. The handle reads the other keys.
+    pub(crate) fn describe(&mut self, table: &mut Reader) -> Result<(), ConfigError> {
+        table.set("members", &mut self.members, Value::nodes)?;
+        table.set_path("data", &mut self.data)
     }
 }

@@ -18,7 +18,8 @@ use crate::server::{Reader, Value};
 pub struct Tuning {
     /// How long a request waits for a leader. Default: 10 s.
     pub request_timeout: Duration,
-    /// The number of open requests of the part at this host. Default: 4096.
+    /// The number of open requests of a part at this host. Together they have at most 256 MiB.
+    /// Default: 4096.
     pub max_requests: usize,
     /// How long a node waits for its leader before it campaigns. Default: 1 to 2 s. See
     /// [`raft::Config`](quorate_consensus::raft::Config::election_timeout).
@@ -83,9 +84,9 @@ impl Tuning {
         file.set("heartbeat_interval", &mut self.heartbeat_interval, Value::duration)?;
         file.set("lease_reads", &mut self.lease_reads, Value::flag)?;
         file.set("max_command_bytes", &mut self.max_command_bytes, Value::bytes)?;
-        file.set("program", &mut self.program, |it| it.number().map(Some))?;
+        file.set("program", &mut self.program, Value::number)?;
         file.set("copy_bytes_per_second", &mut self.copy_bytes_per_second, Value::bytes)?;
-        file.set("zone", &mut self.zone, |it| it.text().map(Some))?;
+        file.set("zone", &mut self.zone, Value::text)?;
         file.set("replace_after", &mut self.replace_after, Value::duration)?;
         file.set("max_range_bytes", &mut self.max_range_bytes, Value::bytes)?;
         file.set("max_range_rate", &mut self.max_range_rate, Value::count)?;

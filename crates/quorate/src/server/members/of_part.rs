@@ -1,16 +1,16 @@
 //! Keeps the hosts in step with changes that an application makes through the handle of one part.
 
 use futures::channel::oneshot;
-use quorate_core::{NodeId, Runtime as _};
+use quorate_core::{NodeId, RequestError, Runtime as _};
 
 use crate::server::{MemberChange, Part};
 
 impl Part {
     /// Lists `node` as a host. Call this before the part adds it, because an empty host admits no
     /// peer until the cluster has called it.
-    pub(crate) async fn list_host(&self, node: NodeId, address: &str) -> Result<(), String> {
-        self.wait_for_release().await?;
-        let host = self.shared().ok_or("the host has stopped")?;
+    pub(crate) async fn list_host(&self, node: NodeId, address: &str) -> Result<(), RequestError> {
+        self.wait_for_release().await.map_err(RequestError::not_ready)?;
+        let host = self.shared().ok_or(RequestError::Stopped)?;
 
         let context = &host.context;
         let is_listed = context.catalog.lock().lists(node);
@@ -19,7 +19,8 @@ impl Part {
             return Ok(());
         }
         let change = MemberChange::Add { node, address: address.to_owned() };
-        host.change_host(change).await.map_err(|error| format!("cannot store the host: {error}"))
+        // The status of the host has the cause, once it writes its catalog again.
+        host.change_host(change).await.map_err(|_| RequestError::DiskFull)
     }
 
     /// Makes the peers in the settings the only hosts, without asking any of them.

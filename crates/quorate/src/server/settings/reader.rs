@@ -2,11 +2,15 @@
 //!
 //! Reading a setting *takes* it out of the reader. Several layers can thus each read their own
 //! keys, and `check_rest` finally reports whatever is left as unknown.
+//!
+//! A reader also notes the resulting value of each key. The calls of `set` for a configuration are
+//! therefore its only description: with an empty reader, they give its written form.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
+use super::ToValue;
 use super::{ConfigError, Value};
 
 /// The settings that have not been taken yet.
@@ -21,8 +25,10 @@ pub struct Reader {
     /// The prefix of the environment variables, such as `QUORATE_`.
     pub(super) prefix: String,
     pub(super) environment: BTreeMap<String, String>,
-    /// The keys that were looked up, whether or not they were set.
-    pub(super) known_keys: BTreeSet<&'static str>,
+    /// The keys that were looked up, with the values of their fields afterwards.
+    pub(super) fields: Vec<(&'static str, Option<Value>)>,
+    /// Those of them that the file or a variable has set.
+    pub(super) found_keys: BTreeSet<&'static str>,
 }
 
 #[derive(Clone, Eq, PartialEq)]
@@ -41,54 +47,54 @@ impl Reader {
         reader
     }
 
-    /// Takes the setting `key`. A variable has priority over the file. The error of `convert` says
-    /// what was expected. It never quotes the value, which may be a secret.
-    pub fn take<T>(
-        &mut self,
-        key: &'static str,
-        convert: impl FnOnce(Value) -> Result<T, &'static str>,
-    ) -> Result<Option<T>, ConfigError> {
-        self.known_keys.insert(key);
-        let in_file = self.settings.remove(key);
-        if let Some(text) = self.variable(key) {
-            let converted = convert(Value::Variable(text.to_owned()));
-            let name = self.name_of(key);
-            return converted.map(Some).map_err(|reason| ConfigError::Variable { name, reason });
-        }
-        let Some(Setting { line, value }) = in_file else { return Ok(None) };
-        convert(value).map(Some).map_err(|reason| self.error_at(line, key, reason))
-    }
-
-    /// Replaces the default in `field` by the setting `key`, if there is one.
-    pub fn set<T>(
+    /// Replaces the default in `field` by the setting `key`, if there is one. A variable has
+    /// priority over the file. The error of `convert` says what was expected. It never quotes the
+    /// value, which may be a secret.
+    pub fn set<T: ToValue, U: Into<T>>(
         &mut self,
         key: &'static str,
         field: &mut T,
-        convert: impl FnOnce(Value) -> Result<T, &'static str>,
+        convert: impl FnOnce(Value) -> Result<U, &'static str>,
     ) -> Result<(), ConfigError> {
-        if let Some(value) = self.take(key, convert)? {
-            *field = value;
+        let in_file = self.settings.remove(key);
+        let found = if let Some(text) = self.variable(key) {
+            let name = self.name_of(key);
+            let converted = convert(Value::Variable(text.to_owned()));
+            Some(converted.map_err(|reason| ConfigError::Variable { name, reason })?)
+        } else if let Some(Setting { line, value }) = in_file {
+            Some(convert(value).map_err(|reason| self.error_at(line, key, reason))?)
+        } else {
+            None
+        };
+
+        if let Some(value) = found {
+            *field = value.into();
+            self.found_keys.insert(key);
         }
+        self.fields.push((key, field.to_value()));
         Ok(())
     }
 
-    /// Takes a path. A relative path in the file is resolved against the file's directory.
-    pub fn take_path(&mut self, key: &'static str) -> Result<Option<PathBuf>, ConfigError> {
+    /// Like `set`, for a path. A relative one in the file is resolved against the file's directory.
+    pub fn set_path<T: ToValue + From<PathBuf>>(
+        &mut self,
+        key: &'static str,
+        field: &mut T,
+    ) -> Result<(), ConfigError> {
         let is_in_file = self.variable(key).is_none();
-        let Some(path) = self.take(key, Value::path)? else { return Ok(None) };
-        match self.path.parent() {
-            Some(directory) if is_in_file => Ok(Some(directory.join(path))),
-            _ => Ok(Some(path)),
-        }
+        let base = self.path.parent().filter(|_| is_in_file).map(PathBuf::from).unwrap_or_default();
+        self.set(key, field, |value| Ok(base.join(value.path()?)))
     }
 
-    /// Unwraps a value from `take`, or reports the setting `key` as missing.
-    pub fn require<T>(&self, key: &'static str, value: Option<T>) -> Result<T, ConfigError> {
-        value.ok_or_else(|| ConfigError::Missing {
-            path: self.path.clone(),
-            key,
-            variable: self.name_of(key),
-        })
+    /// Fails if one of `keys`, or one that TLS needs, was not set. Call `check_rest` first, because
+    /// a misspelled key explains a missing one.
+    pub fn require(&self, keys: &[&'static str]) -> Result<(), ConfigError> {
+        let of_tls = if self.mentions_tls() { &REQUIRED_FOR_TLS[..] } else { &[] };
+        let Some(key) = keys.iter().chain(of_tls).find(|key| !self.found_keys.contains(*key))
+        else {
+            return Ok(());
+        };
+        Err(ConfigError::Missing { path: self.path.clone(), key, variable: self.name_of(key) })
     }
 
     /// Fails if any setting has not been taken, and reports the first one as unknown.
@@ -101,14 +107,32 @@ impl Reader {
         Ok(())
     }
 
-    /// Returns the settings that have not been taken.
+    /// Returns the written form of the fields that were passed to `set`.
     #[must_use]
     pub fn to_table(&self) -> Vec<(String, Value)> {
+        let mut table = Vec::new();
+        let mut tls = Vec::new();
+        // TOML has no `null`, so a field without a value is left out.
+        for (key, value) in self.fields.iter().filter_map(|(key, it)| Some((key, it.clone()?))) {
+            match key.strip_prefix("tls.") {
+                Some(key) => tls.push((key.to_owned(), value)),
+                None => table.push(((*key).to_owned(), value)),
+            }
+        }
+
+        table.extend((!tls.is_empty()).then(|| ("tls".to_owned(), Value::Table(tls))));
+        table
+    }
+
+    /// Returns the settings that have not been taken.
+    #[must_use]
+    pub fn to_rest(&self) -> Vec<(String, Value)> {
         self.settings.iter().map(|(key, setting)| (key.clone(), setting.value.clone())).collect()
     }
 
-    /// Fails if the settings mention TLS. A build without TLS calls this, because
-    /// ignoring the settings would silently leave the connections unprotected.
+    /// Fails if the settings mention TLS, because ignoring them would leave the connections
+    /// unprotected.
+    #[cfg(not(feature = "tls"))]
     pub fn refuse_tls(&self) -> Result<(), ConfigError> {
         if !self.mentions_tls() {
             return Ok(());
@@ -151,16 +175,9 @@ impl Reader {
     }
 
     pub(super) fn mentions_tls(&self) -> bool {
-        let keys = [
-            "tls.domain",
-            "tls.authorities",
-            "tls.certificate",
-            "tls.key",
-            "tls.stage",
-            "tls.identities",
-            "tls.revocations",
-        ];
-        self.sections.contains_key("tls") || keys.iter().any(|key| self.variable(key).is_some())
+        let keys = ["domain", "authorities", "certificate", "key", "stage", "identities"];
+        let has_variable = |key: &str| self.variable(&format!("tls.{key}")).is_some();
+        self.sections.contains_key("tls") || keys.into_iter().any(has_variable)
     }
 
     fn variable(&self, key: &str) -> Option<&str> {
@@ -206,6 +223,8 @@ impl fmt::Debug for Reader {
 pub(super) fn is_section(parent: &str, key: &str) -> bool {
     key == "tls" || key == "parts" || parent == "parts."
 }
+
+const REQUIRED_FOR_TLS: [&str; 4] = ["tls.domain", "tls.authorities", "tls.certificate", "tls.key"];
 
 /// Errors truncate a key to this length.
 const KEY_CHARS_MAX: usize = 40;

@@ -8,38 +8,26 @@ use super::{ConfigError, Reader, Value};
 
 #[doc(hidden)]
 impl Reader {
-    /// Takes the section `tls`. Call this last, because it also reports unknown keys. An empty
-    /// section is an error, and does not mean "no TLS".
-    pub fn take_tls(&mut self) -> Result<Option<TlsConfig>, ConfigError> {
-        if !self.mentions_tls() {
-            return Ok(None);
+    /// Like `set`, for the section `tls`. An empty section does not mean "no TLS".
+    pub fn set_tls(&mut self, field: &mut Option<TlsConfig>) -> Result<(), ConfigError> {
+        if self.mentions_tls() {
+            *field = Some(TlsConfig::new("", "", "", ""));
         }
-        let domain = self.take("tls.domain", Value::text)?;
-        let authorities = self.take_path("tls.authorities")?;
-        let certificate = self.take_path("tls.certificate")?;
-        let key = self.take_path("tls.key")?;
-        let stage = self.take("tls.stage", |value| match value.text()?.as_str() {
+        let Some(tls) = field else { return Ok(()) };
+
+        self.set("tls.domain", &mut tls.domain, Value::text)?;
+        self.set_path("tls.authorities", &mut tls.authorities)?;
+        self.set_path("tls.certificate", &mut tls.certificate)?;
+        self.set_path("tls.key", &mut tls.key)?;
+        self.set("tls.stage", &mut tls.stage, |value| match value.text()?.as_str() {
             "accept" => Ok(TlsStage::Accept),
             "dial" => Ok(TlsStage::Dial),
             "require" => Ok(TlsStage::Require),
             _ => Err("expected \"accept\", \"dial\" or \"require\""),
         })?;
-        let reload_interval = self.take("tls.reload_interval", Value::duration)?;
-        let identities = self.take("tls.identities", identities)?;
-        let revocations = self.take_path("tls.revocations")?;
-        self.check_rest()?;
-
-        let mut tls = TlsConfig::new(
-            self.require("tls.domain", domain)?,
-            self.require("tls.authorities", authorities)?,
-            self.require("tls.certificate", certificate)?,
-            self.require("tls.key", key)?,
-        );
-        tls.stage = stage.unwrap_or(tls.stage);
-        tls.reload_interval = reload_interval.unwrap_or(tls.reload_interval);
-        tls.identities = identities.unwrap_or_default();
-        tls.revocations = revocations;
-        Ok(Some(tls))
+        self.set("tls.reload_interval", &mut tls.reload_interval, Value::duration)?;
+        self.set("tls.identities", &mut tls.identities, identities)?;
+        self.set_path("tls.revocations", &mut tls.revocations)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The untyped value of a setting, and its conversions to durations, sizes, node ids and so on.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,6 +18,8 @@ pub enum Value {
     Text(String),
     Number(u64),
     Flag(bool),
+    /// Only the written form of a field has this kind.
+    Time(Duration),
     List(Vec<Self>),
     Table(Vec<(String, Self)>),
     /// Text from an environment variable or from serde, which is parsed as the requested type.
@@ -81,7 +84,10 @@ impl Value {
     }
 
     pub fn duration(self) -> Converted<Duration> {
-        let duration = self.text().ok().and_then(|text| parse_duration(&text));
+        let duration = match self {
+            Self::Time(duration) => Some(duration),
+            other => other.text().ok().and_then(|text| parse_duration(&text)),
+        };
         let duration = duration.filter(|duration| !duration.is_zero() && *duration <= DURATION_MAX);
         duration
             .ok_or("expected a time with its unit, such as \"150ms\" or \"10s\", up to ten years")
@@ -160,6 +166,55 @@ impl Value {
             _ => Err("expected a list in brackets"),
         }
     }
+}
+
+/// The type of a field that has a setting.
+#[doc(hidden)]
+pub trait ToValue {
+    /// Returns the written form, or `None` if the key is left out.
+    fn to_value(&self) -> Option<Value>;
+}
+
+macro_rules! written_as {
+    ($($(#[$attribute:meta])* $type:ty: |$it:ident| $value:expr;)*) => {$(
+        $(#[$attribute])*
+        impl ToValue for $type {
+            fn to_value(&self) -> Option<Value> {
+                let $it = self;
+                Some($value)
+            }
+        }
+    )*};
+}
+
+written_as! {
+    bool: |it| Value::Flag(*it);
+    u64: |it| Value::Number(*it);
+    usize: |it| Value::Number(*it as u64);
+    NodeId: |it| Value::Number(it.0);
+    Duration: |it| Value::Time(*it);
+    String: |it| Value::Text(it.clone());
+    SocketAddr: |it| Value::Text(it.to_string());
+    crate::ClusterId: |it| Value::Text(it.to_string());
+    PathBuf: |it| it.to_str().map_or(Value::Other, |text| Value::Text(text.to_owned()));
+    Vec<String>: |it| Value::List(it.iter().filter_map(ToValue::to_value).collect());
+    BTreeSet<NodeId>: |it| Value::List(it.iter().filter_map(ToValue::to_value).collect());
+    BTreeMap<NodeId, String>: |it| table_of(it.iter().map(|(node, address)| (node.0, address)));
+    BTreeMap<String, String>: |it| table_of(it);
+    Range<Duration>: |it| table_of([("start", &it.start), ("end", &it.end)]);
+    #[cfg(feature = "tls")]
+    crate::TlsStage: |it| Value::Text(format!("{it:?}").to_lowercase());
+}
+
+impl<T: ToValue> ToValue for Option<T> {
+    fn to_value(&self) -> Option<Value> {
+        self.as_ref()?.to_value()
+    }
+}
+
+fn table_of<'a, T: ToValue + 'a>(rows: impl IntoIterator<Item = (impl ToString, &'a T)>) -> Value {
+    let rows = rows.into_iter().filter_map(|(key, it)| Some((key.to_string(), it.to_value()?)));
+    Value::Table(rows.collect())
 }
 
 /// A stub that lets callers compile without the feature `toml`, when there are no values to parse.

@@ -8,7 +8,7 @@ use super::{ConfigError, Reader};
 impl Reader {
     /// Fails for a variable that was probably meant as a setting, but that nothing has read.
     pub(super) fn check_variables(&self) -> Result<(), ConfigError> {
-        let known: Vec<String> = self.known_keys.iter().map(|key| key.replace('.', "_")).collect();
+        let known: Vec<String> = self.fields.iter().map(|(key, _)| key.replace('.', "_")).collect();
         for (name, value) in &self.environment {
             let Some(key) = name.strip_prefix(&self.prefix) else { continue };
             let key = key.to_ascii_lowercase();

@@ -15,7 +15,12 @@ pub(crate) fn on(name: &str, action: QueueAction) -> QueueCommand {
 }
 
 pub(crate) fn send(key: Option<&str>, delay_millis: u64) -> QueueAction {
-    QueueAction::Send { body: Bytes::from_static(&[7]), key: key.map(Into::into), delay_millis }
+    QueueAction::Send {
+        body: Bytes::from_static(&[7]),
+        key: key.map(Into::into),
+        delay_millis,
+        fingerprint: None,
+    }
 }
 
 pub(crate) fn receipt(job: u64, number: u64) -> Receipt {
@@ -75,7 +80,12 @@ fn the_keys_of_one_queue_leave_room_for_the_others() {
 #[test]
 fn bytes_and_queues_are_limited_and_freed() {
     let mut store = QueueStore::default();
-    let large = QueueAction::Send { body: vec![0; 256 << 10].into(), key: None, delay_millis: 0 };
+    let large = QueueAction::Send {
+        body: vec![0; 256 << 10].into(),
+        key: None,
+        delay_millis: 0,
+        fingerprint: None,
+    };
     let mut fill = |name| (0..2000).find_map(|_| store.apply(on(name, large.clone())).err());
     for name in ["a", "b", "c", "d"] {
         assert!(matches!(fill(name), Some(QueueError::Full { jobs: 1022, .. })));

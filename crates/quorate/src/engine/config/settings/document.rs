@@ -45,6 +45,7 @@ impl Serialize for Written<'_> {
             Value::Text(text) | Value::Variable(text) => serializer.serialize_str(text),
             Value::Number(number) => serializer.serialize_u64(*number),
             Value::Flag(flag) => serializer.serialize_bool(*flag),
+            Value::Time(time) => serializer.collect_str(&humantime::format_duration(*time)),
             Value::List(items) => serializer.collect_seq(items.iter().map(Written)),
             Value::Table(pairs) => {
                 serializer.collect_map(pairs.iter().map(|(key, it)| (key, Written(it))))

@@ -10,7 +10,7 @@
 //! |---|---|
 //! | before such an entry | the entry sees a recent time |
 //! | after the last such entry | the state learns a time that is not earlier than that entry |
-//! | before the first request, if the state asks for that | the state learns when it has begun |
+//! | before the first request, if the state asks for that | the state gets its start time |
 
 use std::time::Duration;
 
@@ -29,12 +29,13 @@ pub(super) struct Clock {
     wall: Wall,
     wall_read_at: Instant,
     wall_due_at: Instant,
-    /// The next reading needs the replies of a majority to later probes.
+    /// The last probe before the last reading. The next one needs a majority of replies to newer
+    /// probes.
     after_probe: u64,
-    /// The last entry that was delivered before these probes.
+    /// The last delivered entry at the last reading. Those replies were sent after its commit.
     after_index: Index,
     reading: Option<Stamp>,
-    /// The last delivered entry that has read the clock, until a stamp from after it is delivered.
+    /// The last delivered entry that depends on the time, while it waits for a later stamp.
     unstamped: Option<Index>,
     /// Whether requests wait for a stamp, because this node has seen none.
     needs_first_stamp: bool,
@@ -93,21 +94,22 @@ impl Relay {
         Wall(self.clock.wall.0.saturating_add(elapsed_nanos))
     }
 
-    /// Reads the clocks, and stamps the time after the last entry that has read it.
+    /// Takes a reading, and stamps it if an entry waits for that.
     pub(super) fn check_clock(&mut self) {
         if self.now >= self.clock.wall_due_at {
             self.clock.wall_due_at = self.now + WALL_INTERVAL;
             self.notify(Event::WallTimeDue);
         }
-        self.read_clocks();
+        self.take_reading();
 
         let Clock { reading: Some(reading), unstamped: Some(index), proposed, .. } = self.clock
         else {
             return;
         };
-        // A proposal of an earlier term may have been replaced by a shorter log.
-        let is_pending = proposed.index.min(self.raft.status().last_index) > self.delivered;
-        if self.is_leader() && reading.after >= index && !is_pending {
+        // Another leader may have cut the log below `proposed`. Without the cap, that lost stamp
+        // would be in flight forever.
+        let is_in_flight = proposed.index.min(self.raft.status().last_index) > self.delivered;
+        if self.is_leader() && reading.after >= index && !is_in_flight {
             self.stamp_if_due();
         }
     }
@@ -122,27 +124,29 @@ impl Relay {
 
     /// Proposes the stamp that must precede all requests. Returns whether requests may follow.
     pub(super) fn ensure_first_stamp(&mut self) -> bool {
-        // A stamp of an earlier term may have been lost.
-        let is_missing = |relay: &Self| {
-            relay.clock.needs_first_stamp && relay.clock.proposed.term != relay.raft.status().term
-        };
-        if is_missing(self) {
-            self.read_clocks();
+        if self.lacks_first_stamp() {
+            self.take_reading();
+            // This does nothing without a reading, or if Raft refuses the entry.
             self.stamp();
         }
-        !is_missing(self)
+        !self.lacks_first_stamp()
+    }
+
+    fn lacks_first_stamp(&self) -> bool {
+        // A stamp of an earlier term may have been lost.
+        self.clock.needs_first_stamp && self.clock.proposed.term != self.raft.status().term
     }
 
     /// Takes a reading once a majority has replied since the last one.
-    fn read_clocks(&mut self) {
+    fn take_reading(&mut self) {
         let own = self.config.node;
         let after_probe = self.clock.after_probe;
         if !self.is_majority(|node| node == own || self.peer_after(node, after_probe).is_some()) {
             return;
         }
 
-        // A slower voter counts too. Otherwise, a clock that is behind would decide if it was fast
-        // to reply.
+        // Older replies count too. Among only the first majority to reply, one lagging clock would
+        // hold the reading back.
         let time_of = |node: NodeId| {
             if node == own {
                 return Some(self.wall_time());

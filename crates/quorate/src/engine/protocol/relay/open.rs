@@ -30,6 +30,7 @@ use super::{Delivery, Relay};
 use crate::engine::error::WriteError;
 use crate::engine::protocol::batch::Batch;
 use crate::engine::protocol::requests::{Group, Key, Request};
+use crate::server::OPEN_BYTES_MAX;
 
 /// The open requests of one node.
 #[derive(Clone, Debug, Default)]
@@ -541,6 +542,3 @@ fn first_queued<'a>(
     }
     None
 }
-
-/// The size of all open requests of a node. With the defaults, their number alone allows 4 GiB.
-const OPEN_BYTES_MAX: usize = 256 << 20;
