@@ -15,7 +15,7 @@ use crate::host::{self, AdminError, BoxError};
 ///
 /// | method | `true` means |
 /// |---|---|
-/// | [`is_definite`](Certainty::is_definite) | the request has had no effect. Otherwise it may have |
+/// | [`is_definite`](Certainty::is_definite) | the request has certainly had no effect |
 /// | [`is_permanent`](Certainty::is_permanent) | a retry cannot help |
 ///
 /// Both describe the one call that has failed, and not the calls before it. The message and the

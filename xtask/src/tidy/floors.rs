@@ -50,6 +50,7 @@ fn check_module(path: &str, text: &str, findings: &mut Vec<String>) {
     // Give each path that begins at the root of the crate the same prefix.
     let mut code = lines.join("\n");
     if is_root {
+        code = code.replace("pub use error::Error;", "");
         code = code.replace("self::", "crate::").replace("use ", "use crate::");
     } else {
         code = code.replace(&"super::".repeat(inside.split('/').count()), "crate::");
@@ -141,10 +142,12 @@ const MODULES: &[&[&str]] = &[
     &["admin", "client", "state"],
     &["internal", "simulated"],
     &["consensus", "coordination", "crdt", "membership", "replication", "transactions"],
+    &["error", "Error"],
 ];
 
 /// `lib.rs` re-exports only from the floors below this one. All their names are defined in the
-/// engine or below it, so importing `crate::Name` never points upwards.
+/// engine or below it, so importing `crate::Name` never points upwards. `Error` is the exception,
+/// and so has a floor of its own.
 const FLOOR_OF_ROOT: usize = 5;
 
 const SOURCES: &str = "crates/quorate/src";
@@ -189,6 +192,7 @@ mod tests {
         finds("lib.rs", "pub use crate::crdt::B;", &["lib must not import crdt"]);
         finds("crdt.rs", "pub use super::membership::Cluster;", &["not import membership"]);
         finds("lib.rs", "pub use {admin::A, crdt::B};", &["lib must not import crdt"]);
+        finds("crdt.rs", "use crate::Error;", &["crdt must not import Error"]);
         finds("new.rs", "", &["give the module new a floor"]);
     }
 }

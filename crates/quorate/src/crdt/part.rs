@@ -202,7 +202,7 @@ impl Family<Core, Service> for ReplicatedPart {
 
     fn handle_new_hosts(&self) {
         // A node that has stopped needs no peers.
-        _ = self.0.running.post(|core, service, now| service.update_members(core, now));
+        _ = self.0.running.post(|core, service, now| service.handle_new_hosts(core, now));
     }
 }
 

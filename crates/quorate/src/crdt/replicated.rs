@@ -143,7 +143,8 @@ impl Replicated {
 
         running.answer_trials(|core, question| Verdict::of(core.answer_trial(question)));
         running.spawn(|running| service::keep_asking(running, queue));
-        running.each_second(|core, service, _| {
+        running.each_second(|core, service, now| {
+            service.check_listing(core, now);
             // A clock may be set without any write.
             service.check_times(core);
             service.check_rebuild(core);

@@ -26,6 +26,8 @@ pub(super) struct Service {
     environment: Environment,
     /// The members with their addresses, including this node unless it was removed.
     pub(super) members: BTreeMap<NodeId, String>,
+    /// The members that this start has yet to list. See `list_configured`.
+    configured: Option<BTreeMap<NodeId, String>>,
     /// Whether this is a new host that no member has added. `members` has all hosts meanwhile.
     pub(super) is_outsider: bool,
     /// Whether the node has started without values, and has not caught up with any peer since.
@@ -138,13 +140,12 @@ impl Service {
         let copy_timeout = settings.copy_timeout;
         let mut core = Core::new(settings, records, seed, now);
         let is_empty = core.value().names("").iter().all(|name| name == members::NAME);
-        core.write_named(now, Timestamp::MIN, members::NAME, |members| {
-            members::list_configured(members, &part::configured_members(&config, is_empty));
-        })?;
+        let configured = Some(part::configured_members(&config, is_empty));
         let mut service = Self {
             config,
             environment,
             members: BTreeMap::new(),
+            configured,
             is_outsider: false,
             is_rebuilding: is_empty,
             is_leaving: false,
@@ -158,9 +159,40 @@ impl Service {
             is_disk_full: false,
             diverged_peers: BTreeSet::new(),
         };
+        service.list_configured(&mut core, now)?;
         service.update_members(&mut core, now);
         service.check_times(&mut core);
         Ok((core, service))
+    }
+
+    /// Lists the members that the settings name. A listing is replicated and cannot be taken back,
+    /// so a new part waits for its cluster, and then lists only hosts of it.
+    fn list_configured(&mut self, core: &mut Core, now: Instant) -> Result<(), RequestError> {
+        let part = &self.config.part;
+        let may_list = (part.has_data() || part.is_established()) && self.in_trial.is_none();
+        let Some(mut configured) = self.configured.take_if(|_| may_list) else { return Ok(()) };
+        if !part.has_data() {
+            let hosts = part.hosts();
+            configured.retain(|node, _| hosts.contains_key(node));
+        }
+
+        core.write_named(now, Timestamp::MIN, members::NAME, |members| {
+            members::list_configured(members, &configured);
+        })
+    }
+
+    /// Follows a change of the hosts, such as the founding of their cluster.
+    pub(super) fn handle_new_hosts(&mut self, core: &mut Core, now: Instant) {
+        // The list can only be unreadable, and `update_members` reports that.
+        _ = self.list_configured(core, now);
+        self.update_members(core, now);
+    }
+
+    /// Repeats `handle_new_hosts` if that was dropped from a full queue.
+    pub(super) fn check_listing(&mut self, core: &mut Core, now: Instant) {
+        if self.configured.is_some() {
+            self.handle_new_hosts(core, now);
+        }
     }
 
     pub(super) fn check_rebuild(&mut self, core: &Core) {

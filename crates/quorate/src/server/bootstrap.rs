@@ -37,6 +37,8 @@ pub(super) struct Survey {
     pub(super) catalog: Catalog,
     /// The host's open parts, except for held and stateless ones.
     pub(super) active: Vec<PartFile>,
+    /// The host's open parts that are held, and have no data.
+    pub(super) empty: BTreeSet<String>,
     /// The `members` setting of each part that has one.
     pub(super) planned: BTreeMap<String, BTreeSet<NodeId>>,
     /// The parts for which the host was started as the survivor of a recovery.
@@ -180,11 +182,16 @@ impl View {
                 answer.catalog.restored.get(name).filter(|their_time| *their_time != own_time)?;
             let age = if their_time < own_time { "an older" } else { "a newer" };
             Some(format!(
-                "{} has restored it from {age} backup: restore the same one at all hosts, or \
-                 start this one on an empty directory",
+                "{} has restored it from {age} backup: restore the same one at all hosts",
                 answer.node
             ))
         })
+    }
+
+    /// Returns the peers that run the part `name`, if they are a majority of the hosts.
+    pub(super) fn running_majority(&self, name: &str) -> Option<BTreeSet<NodeId>> {
+        let running: BTreeSet<NodeId> = self.running(name).map(|(node, _)| node).collect();
+        (2 * running.len() > self.hosts.len()).then_some(running)
     }
 
     /// Returns a peer that was started as the survivor of the part `name`.
@@ -212,7 +219,10 @@ impl View {
         let members = part.members & &self.hosts;
         let own = self.own.catalog.restored.get(part.name);
         let surveys = self.surveys().filter(|survey| members.contains(&survey.node));
-        let agreeing = surveys.filter(|survey| survey.catalog.restored.get(part.name) == own);
+        // A peer that has data may have restored this backup long ago, and written since.
+        let agreeing = surveys
+            .filter(|survey| survey.node == self.own.node || survey.empty.contains(part.name))
+            .filter(|survey| survey.catalog.restored.get(part.name) == own);
         if agreeing.count() * 2 > members.len() {
             return Decision::Release;
         }

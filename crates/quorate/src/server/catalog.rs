@@ -148,6 +148,18 @@ impl Catalog {
         }
     }
 
+    /// Leaves the cluster, and keeps only what is known about the parts.
+    pub(super) fn forget_cluster(&mut self) {
+        self.identity = None;
+        self.hosts.clear();
+        self.joined.clear();
+    }
+
+    /// Returns whether this host was restored, and the restored hosts have yet to found a cluster.
+    pub(super) fn awaits_new_identity(&self) -> bool {
+        self.identity.is_none() && !self.is_version_1 && !self.restored.is_empty()
+    }
+
     /// Records that this host has restored the part `name` from a backup taken at `wall_millis`.
     pub(super) fn note_restore(&mut self, name: &str, wall_millis: u64) {
         self.restored.insert(name.to_owned(), wall_millis);

@@ -117,10 +117,10 @@ fn answers_keep_their_bytes() {
     let file = item(&[b"1 poll node 1,2 active"]);
     let catalog = item(&[CATALOG.as_bytes()]);
     let plans = b"\x01\x04\x01p\x013";
-    let lists = [&b"\x01"[..], &item(&[&file]), plans, b"\x01\x02\x01*"].concat();
+    let lists = [&b"\x01"[..], &item(&[&file]), plans, b"\x01\x02\x01*\x01\x02\x01q"].concat();
     let old_data = item(&[THREE, b"\0\x01"]);
     let survey: Survey = read(&[TWO, b"\x04shop\x031,2\x01\x01", &old_data, &catalog, &lists]);
-    assert!(survey.survivors.contains("*"));
+    assert!(survey.survivors.contains("*") && survey.empty.contains("q"));
     assert_eq!(survey.planned["p"], [NodeId(3)].into());
     let old_data = survey.old_data.unwrap();
     assert_eq!((old_data.identity, old_data.is_anonymous), (Some(3), true));

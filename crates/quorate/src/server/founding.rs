@@ -166,7 +166,7 @@ impl View {
     fn inviting_cluster(&self) -> Option<u64> {
         let stored = self.own.old_data.as_ref().and_then(|old| old.identity);
         let is_loaded = self.own.old_data.as_ref().is_none_or(OldData::is_loaded);
-        if !is_loaded || self.has_superseded_data() {
+        if !is_loaded {
             return None;
         }
 
@@ -174,15 +174,19 @@ impl View {
         listing
             .filter_map(|answer| answer.catalog.identity)
             .filter(|identity| stored.is_none_or(|stored| stored == *identity))
+            .filter(|identity| !self.superseding_clusters().contains(identity))
             .find(|identity| self.invitations.values().any(|invited| invited == identity))
     }
 
-    /// Returns whether this host has anonymous data, and a cluster has admitted another directory
-    /// under its id.
-    fn has_superseded_data(&self) -> bool {
-        let has_joined = |answer: &Survey| answer.catalog.joined.contains(&self.own.node);
-        self.own.old_data.as_ref().is_some_and(|old| old.is_anonymous)
-            && self.answers.values().any(has_joined)
+    /// Returns the clusters that have admitted another directory of this node. They take no
+    /// anonymous data from it.
+    fn superseding_clusters(&self) -> BTreeSet<u64> {
+        let is_anonymous = self.own.old_data.as_ref().is_some_and(|old| old.is_anonymous);
+        let catalogs = self.answers.values().map(|answer| &answer.catalog);
+        catalogs
+            .filter(|catalog| is_anonymous && catalog.joined.contains(&self.own.node))
+            .filter_map(|catalog| catalog.identity)
+            .collect()
     }
 
     /// Returns whether this host now founds a cluster on one machine.
@@ -200,17 +204,23 @@ impl View {
         if self.own.survivors.iter().any(|name| name == ALL_PARTS) {
             return Ok(());
         }
-        if self.has_superseded_data() {
+        if !self.superseding_clusters().is_empty() {
             return Err(format!(
-                "its data is from release 0.1, and the cluster has admitted another directory of \
-                 {} already: correct `data`, or start this host on an empty directory",
+                "its data is restored or from release 0.1, and a running cluster has admitted \
+                 another directory of {}: to join it, correct `data` or start this host on an \
+                 empty directory; to replace it, stop and restore all hosts",
                 self.own.node
             ));
         }
 
         // An empty member does not count: it may be a host on a wrong path.
         let has_same_data = |survey: &&Survey| match &survey.old_data {
-            Some(theirs) => theirs.identity == old.identity && theirs.is_loaded(),
+            Some(theirs) => {
+                let has_same_backup = survey.catalog.restored == self.own.catalog.restored;
+                theirs.is_loaded()
+                    && theirs.identity == old.identity
+                    && (old.identity.is_some() || has_same_backup)
+            }
             None => old.identity.is_some() && survey.catalog.identity == old.identity,
         };
         let mut missing: BTreeSet<NodeId> = old.members.keys().copied().collect();

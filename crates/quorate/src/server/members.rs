@@ -14,6 +14,7 @@ use futures::future::join_all;
 use quorate_core::NodeId;
 
 use super::admin::{AdminError, Request, Selection, Statuses, call, connect};
+use super::bootstrap::Survey;
 use super::bootstrap::list;
 use super::status::STOPPED;
 use super::tunnel::check_address;
@@ -321,7 +322,17 @@ impl Shared {
         if !is_this_host {
             let has_news = true;
             let answer = self.ask_at(node, &address, has_news).await;
-            answer.map_err(|reason| format!("start {node} at {address} first: {reason}"))?;
+            let answer =
+                answer.map_err(|reason| format!("start {node} at {address} first: {reason}"))?;
+
+            let is_member = |survey: &Survey| survey.node == node && survey.catalog.lists(node);
+            let is_new_address = !self.context.addresses_of(node).contains(&address);
+            if is_new_address && !is_member(&answer) && self.view().surveys().any(is_member) {
+                return Err(format!(
+                    "another process runs as {node}: give the new host an id of its own, or stop \
+                     that process to replace it"
+                ));
+            }
         }
         Ok(address)
     }

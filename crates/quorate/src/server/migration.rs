@@ -6,10 +6,11 @@ use super::{Members, Operations, Part, Roster, Shared};
 
 impl Shared {
     /// Takes the identity and the members of the cluster from a part that has just started, if the
-    /// host is not established.
+    /// host is not established. A restored host has its members from its settings.
     pub(super) async fn learn_old_members(&self, part: &Part, operations: &dyn Operations) {
         let context = &self.context;
-        if !part.has_data() || context.identity().is_some() {
+        let is_restored = context.catalog.lock().awaits_new_identity();
+        if !part.has_data() || context.identity().is_some() || is_restored {
             return;
         }
         let roster = operations.roster().await;

@@ -15,7 +15,7 @@ use quorate_transport::directory::StartError;
 use quorate_wal::data_dir::{Contents, DataDir, Place};
 use scopeguard::ScopeGuard;
 
-use super::bootstrap::{Decision, Hold, View};
+use super::bootstrap::{Decision, Hold, View, list};
 use super::catalog::key_of;
 use super::context::{Context, failed};
 use super::part::PartState;
@@ -85,7 +85,7 @@ impl Host {
 
             // The checks below depend on what the peers know, and a host may have been added.
             self.shared.first_survey().await;
-            let recovery = self.shared.recoveries.lock().take(name);
+            let mut recovery = self.shared.recoveries.lock().take(name);
 
             // Two survivors would each continue as a cluster of their own.
             let view = self.shared.view();
@@ -95,6 +95,19 @@ impl Host {
                 let reason =
                     format!("{other} is also the survivor: name the same one at all hosts");
                 return Err(refusal(name, reason));
+            }
+
+            // The note of a recovery may be older than the writes of these peers.
+            if recovery == Some(Recovery::Survivor)
+                && let Some(running) = view.running_majority(name)
+            {
+                recovery = None;
+                let warning = format!(
+                    "`{name}` was not recovered, because {} run it: to replace their data, stop \
+                     them, and repeat `quorate recover`; otherwise restart this host",
+                    list(&running)
+                );
+                context.set_warning("recovery", Some(warning));
             }
 
             let plan =

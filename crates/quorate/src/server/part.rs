@@ -129,6 +129,11 @@ impl Part {
         host.hosts().into_iter().filter_map(with_address).collect()
     }
 
+    #[cfg(feature = "crdt")]
+    pub(crate) fn is_established(&self) -> bool {
+        self.0.host.identity().is_some()
+    }
+
     pub(crate) fn is_host_removed(&self) -> bool {
         self.0.host.is_removed()
     }

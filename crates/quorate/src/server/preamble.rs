@@ -96,7 +96,7 @@ impl Preamble {
     ) -> io::Result<()> {
         let mut bytes = [0; 5];
         stream.read_exact(&mut bytes).await.map_err(|error| {
-            io::Error::new(error.kind(), format!("{error}; this may not be a Quorate host"))
+            io::Error::new(error.kind(), format!("{error}; this may not be a host: {UPGRADE_STEP}"))
         })?;
 
         let answer_is = |answer: Answer| bytes == answer.encode();
@@ -116,11 +116,11 @@ impl Preamble {
         } else if answer_is(Answer::NoSuchPart) || answer_is(Answer::NotReady) {
             "the host is starting or stopping".to_owned()
         } else if bytes.starts_with(&MAGIC) {
-            "the host has another version, and cannot read the preamble".to_owned()
+            format!("the host has another version: {UPGRADE_STEP}")
         } else if bytes.starts_with(b"HTTP") {
             "this port is for HTTP: write the address as http://HOST:PORT/PATH".to_owned()
         } else {
-            "no Quorate host listens on this port".to_owned()
+            format!("no Quorate host listens on this port: {UPGRADE_STEP}")
         };
         Err(io::Error::new(io::ErrorKind::ConnectionRefused, reason))
     }
@@ -154,6 +154,10 @@ pub(super) fn check_part_name(name: &str) -> Result<(), StartError> {
 
 pub(super) const NAME_RULE: &str =
     "a name has 1 to 32 lower-case letters, digits, `-` and `_`, and begins with a letter";
+
+/// The servers of 0.1 answer in several ways, which other programs do too.
+const UPGRADE_STEP: &str =
+    "if it runs release 0.1, stop all nodes and clients, and start them with the new release";
 
 const NAME_BYTES_MAX: usize = 32;
 

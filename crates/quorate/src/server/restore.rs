@@ -45,8 +45,9 @@ impl HostBuilder {
     /// The whole backup is verified first, and an interrupted restore can be retried. Until the
     /// parts have started, the disk needs room for two copies of the data.
     ///
-    /// A `Node` restarts as a single-node cluster on its member with the lowest id, and then adds
-    /// the other members as voters. It serves once a majority of them runs with the same backup.
+    /// The hosts serve once a majority of them, with the lowest id, runs with the same backup.
+    /// After a restore of all parts, they are a new cluster, which refuses the former directories.
+    /// A `Node` restarts on its member with the lowest id, and then adds the others as voters.
     /// Parts without Raft need hosts with the same ids as before, but the addresses may differ.
     ///
     /// # Errors
@@ -74,11 +75,19 @@ impl HostBuilder {
             check_restorable(section, &config, &disks.of_part(&section.file.name)?)?;
         }
 
+        // A restore of everything founds a new cluster, so that no directory of the former one, or
+        // of another restore, can join it.
+        let is_in_backup = |name| outline.info.parts.contains_key(name);
+        let founds_cluster = root.catalog.awaits_new_identity()
+            || (parts.is_empty() && root.stored_parts.keys().all(is_in_backup));
+
         // Save the catalog first. If the restore is interrupted, it keeps the parts from
         // bootstrapping as new, empty ones.
         root.catalog.identity = root.catalog.identity.or_else(|| root.old_data?.identity);
         root.catalog.merge(&outline.catalog);
-        if let Some(identity) = root.catalog.identity {
+        if founds_cluster {
+            root.catalog.forget_cluster();
+        } else if let Some(identity) = root.catalog.identity {
             root.catalog.found(identity, &config.peers);
         }
         let time = outline.info.time.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -111,7 +120,8 @@ impl HostBuilder {
     /// disks are gone. An empty `parts` selects all parts. This call blocks.
     ///
     /// If most disks are lost, stop all hosts, and keep only the directory of the `survivor`. Call
-    /// this for each host, start them, and [add](crate::Host::add) the empty ones.
+    /// this for each host, start them, and [add](crate::Host::add) the empty ones. If a majority
+    /// still runs a part when the survivor starts, that part is not recovered.
     ///
     /// Without a `survivor`, this host only accepts that the parts have lost data: their logs may
     /// be corrupt, old copies, or empty. The other hosts can keep running. A part that is empty at

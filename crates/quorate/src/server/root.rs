@@ -51,7 +51,10 @@ impl HostDirectory {
             .collect();
 
         let mut old_data = None;
-        if catalog.is_version_1 || catalog.identity.is_none() {
+        if catalog.awaits_new_identity() {
+            let members = config.peers.clone();
+            old_data = Some(OldData { identity: None, members, is_anonymous: true });
+        } else if catalog.is_version_1 || catalog.identity.is_none() {
             let identity = catalog.identity.take();
             if identity.is_some() || !stored_parts.is_empty() {
                 old_data = Some(OldData { identity, ..OldData::default() });

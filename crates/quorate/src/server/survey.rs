@@ -139,6 +139,10 @@ impl Shared {
         let catalog = self.context.catalog.lock().clone();
         let active = self.active_parts().iter().map(|part| part.active_file()).collect();
 
+        let is_empty = |part: &Part| part.0.hold.is_held() && !part.has_data();
+        let parts = self.attached().into_iter().map(|attached| attached.part);
+        let empty = parts.filter(is_empty).map(|part| part.name().to_owned()).collect();
+
         let old_data = self.context.old_data.lock().clone().filter(|_| catalog.identity.is_none());
 
         let config = &self.context.config;
@@ -152,6 +156,7 @@ impl Shared {
             old_data,
             catalog,
             active,
+            empty,
             planned: planned.collect(),
             survivors: self.recoveries.lock().survivors(),
         }

@@ -12,6 +12,7 @@ use quorate_core::{Disk as _, Timer as _};
 
 use crate::server::notes::{Node, add, all, send};
 use crate::server::world::{World, config, config_among};
+use crate::site::Words;
 
 fn backup(world: &World, host: &Host) -> Result<Vec<u8>, AdminError> {
     let mut file = Vec::new();
@@ -20,6 +21,11 @@ fn backup(world: &World, host: &Host) -> Result<Vec<u8>, AdminError> {
 
 fn restore(world: &World, id: u64, file: &[u8]) -> Result<(), AdminError> {
     world.builder(config(id)).restore(Cursor::new(file), &[]).map(drop)
+}
+
+fn start_restored(world: &World, id: u64, file: &[u8]) -> (Host, Node) {
+    restore(world, id, file).unwrap();
+    world.start_notes(config(id))
 }
 
 /// Writes notes, and sends each to the peers once it is durable.
@@ -49,16 +55,97 @@ fn a_backup_under_load_has_no_effect_without_its_cause() {
         });
 
         let later = World::new(seed + 100);
-        let restored = [1, 2, 3].map(|id| {
-            restore(&later, id, &file).unwrap();
-            BTreeSet::from_iter(later.time.run(all(&later.start_notes(config(id)).1)))
-        });
+        let restored = [1, 2, 3].map(|id| start_restored(&later, id, &file));
+        let restored =
+            restored.each_ref().map(|it| BTreeSet::from_iter(later.time.run(all(&it.1))));
         assert!(restored[1].contains("2:before") && restored[1].contains("1:0"));
         for note in restored.iter().flatten() {
             let author: usize = note[..1].parse().unwrap();
             assert!(restored[author - 1].contains(note), "seed {seed}: its author lacks {note}");
         }
     }
+}
+
+#[test]
+fn a_restored_cluster_refuses_the_directories_from_before() {
+    let world = World::new(5);
+    let former = world.bootstrap();
+    let file = backup(&world, &former[0].0).unwrap();
+    for id in [1, 2] {
+        world.lose(id, &["notes", "_host"]);
+        restore(&world, id, &file).unwrap();
+    }
+    world.crash(3);
+
+    let restored = [1, 2].map(|id| world.start_notes(config(id)));
+    world.time.run(add(&restored[0].1, "after")).unwrap();
+    let forgotten = world.start_notes(config(3));
+    world.pass(10);
+    let status = world.time.run(restored[0].0.status()).to_string();
+    assert!(status.contains("n3: it belongs to another cluster"), "{status}");
+    assert!(world.time.run(add(&forgotten.1, "stale")).is_err());
+}
+
+fn start_words(world: &World, id: u64) -> (Host, quorate::Node<Words>) {
+    let host = world.start(config(id));
+    let node = open_words(world, &host);
+    (host, node)
+}
+
+fn open_words(world: &World, host: &Host) -> quorate::Node<Words> {
+    world.time.run(quorate::Node::on(host, "words")).unwrap()
+}
+
+#[test]
+fn a_second_restore_at_one_host_does_not_replace_the_writes_since_the_first() {
+    // Only a restore of all parts founds a new cluster.
+    for (parts, lost) in [(&[][..], &["words", "_host"][..]), (&["words"], &["words"])] {
+        let world = World::new(6);
+        let former = [1, 2, 3].map(|id| start_words(&world, id));
+        world.time.run(former[0].1.write("old".to_owned())).unwrap();
+        let file = backup(&world, &former[0].0).unwrap();
+        let restore = |id| {
+            world.lose(id, lost);
+            world.builder(config(id)).restore(Cursor::new(&file), parts).unwrap();
+        };
+
+        (1..=3).for_each(restore);
+        let restored = [1, 2, 3].map(|id| start_words(&world, id));
+        world.pass(20);
+        assert_eq!(world.time.run(restored[1].1.write("new".to_owned())), Ok(2));
+
+        // The peers answer before they have opened the part.
+        restore(1);
+        let peers = [2, 3].map(|id| {
+            world.crash(id);
+            world.start(config(id))
+        });
+        let (host, again) = start_words(&world, 1);
+        world.pass(20);
+        assert!(world.time.run(again.write("split".to_owned())).is_err(), "{parts:?}");
+
+        let _opened = peers.each_ref().map(|peer| open_words(&world, peer));
+        world.pass(10);
+        let status = world.part(&host, "words").to_string();
+        let cause = if parts.is_empty() { "admitted another" } else { "cluster runs at n2, n3" };
+        assert!(status.contains(cause), "{status}");
+    }
+}
+
+#[test]
+fn the_note_of_a_recovery_does_not_replace_a_running_majority() {
+    let world = World::new(7);
+    let nodes = [1, 2, 3].map(|id| start_words(&world, id));
+    world.time.run(nodes[0].1.write("old".to_owned())).unwrap();
+    world.crash(1);
+    world.builder(config(1)).recover(Some(NodeId(1)), &[]).unwrap();
+    world.pass(10);
+    world.time.run(nodes[1].1.write("new".to_owned())).unwrap();
+
+    let (host, first) = start_words(&world, 1);
+    assert_eq!(world.time.run(first.write("last".to_owned())), Ok(3));
+    let status = world.time.run(host.status()).to_string();
+    assert!(status.contains("was not recovered, because n2, n3 run it"), "{status}");
 }
 
 #[test]
@@ -96,8 +183,9 @@ fn a_pause_ends_although_the_collecting_host_has_failed() {
 #[test]
 fn a_stored_backup_of_version_1_is_restored() {
     let world = World::new(1);
-    let file = Cursor::new(include_bytes!("../vectors/backup-v1.bin"));
-    let info = world.builder(config(1)).restore(file, &[]).unwrap();
+    let file = include_bytes!("../vectors/backup-v1.bin");
+    let info = world.builder(config(1)).restore(Cursor::new(file), &[]).unwrap();
+    let _second = start_restored(&world, 2, file);
     assert_eq!(info.omissions, ["`notes` at n2: down"]);
     assert_eq!(world.time.run(all(&world.start_notes(config(1)).1)), ["tea", "milk"]);
 }
@@ -150,7 +238,7 @@ fn a_restore_replaces_no_data_and_one_restored_host_is_an_old_copy() {
     assert!(restore(&world, 3, &file).unwrap_err().to_string().contains("has data of `notes`"));
 
     world.lose(3, &["notes"]);
-    restore(&world, 3, &file).unwrap();
+    world.builder(config(3)).restore(Cursor::new(&file), &["notes"]).unwrap();
     let (third, notes) = world.start_notes(config(3));
     world.pass(5);
     assert!(!world.part(&third, "notes").is_ready && notes.status().connected.is_empty());
@@ -186,6 +274,7 @@ fn a_restore_and_its_first_start_survive_a_power_failure_at_any_point() {
         if !is_restored {
             restore(&later, 1, &file).unwrap();
         }
+        let _second = start_restored(&later, 2, &file);
         assert_eq!(later.time.run(all(&later.start_notes(config(1)).1)), ["kept"], "{changes}");
         assert!(!disk.list().unwrap().iter().any(|name| name.starts_with("RESTORE")));
         if has_started {
@@ -307,7 +396,7 @@ fn a_restored_node_serves_only_once_most_hosts_have_the_backup() {
     let (host, node) = start(&world, config(1));
     assert_eq!(world.time.run(node.write(10)), Err(quorate::WriteError::NoLeader));
     assert!(world.time.run(node.read(|sum| sum.0)).is_err());
-    assert!(world.part(&host, "sum").to_string().contains("waits for a majority of the hosts"));
+    assert!(world.part(&host, "sum").to_string().contains("needs a majority of its members"));
 
     world.crash(1);
     let hosts = [1, 2, 3].map(|id| {
@@ -316,7 +405,9 @@ fn a_restored_node_serves_only_once_most_hosts_have_the_backup() {
         started
     });
     assert_eq!(world.time.run(hosts[1].1.write(4)), Ok(7));
-    assert!(world.part(&hosts[0].0, "sum").to_string().contains("former cluster runs at n2, n3"));
+    assert!(
+        world.part(&hosts[0].0, "sum").to_string().contains("has admitted another directory of n1")
+    );
 
     let later = World::new(24);
     // A restore needs a clock that is past the backup.

@@ -196,6 +196,40 @@ fn a_crdt_takes_local_writes_before_init_and_exchanges_them_afterwards() {
 }
 
 #[test]
+fn a_corrected_list_of_peers_leaves_no_member_behind() {
+    let world = world(8);
+    let start = |config| {
+        let host = world.start(config);
+        (world.time.run(Replicated::on(&host, "carts")).unwrap(), host)
+    };
+    let mistyped = start(config_among(3, &[1, 2, 3, 4]));
+    insert(&world, &mistyped.0, 1).unwrap();
+    world.crash(3);
+
+    let nodes = [1, 2, 3].map(|id| start(config(id)));
+    world.time.run(nodes[0].1.init()).unwrap();
+    world.pass(10);
+    for (node, _) in &nodes {
+        assert_eq!(world.time.run(node.members()).unwrap().len(), 3);
+        assert_eq!(items(&world, node), 1);
+    }
+}
+
+#[test]
+fn a_second_process_with_the_id_of_a_running_host_is_not_added() {
+    let world = World::new(9);
+    let members = world.bootstrap();
+    let address = "10.0.0.4:7100";
+    let mut settings = config(3);
+    settings.peers.insert(NodeId(3), address.to_owned());
+    let builder = Host::builder(settings).runtime(world.network.runtime(NodeId(4)));
+    let _second = world.time.run(builder.disks(|_| Ok(quorate_sim::Disk::new())).start()).unwrap();
+
+    let refusal = world.time.run(members[0].0.add(NodeId(3), address)).unwrap_err().to_string();
+    assert!(refusal.contains("another process runs as n3"), "{refusal}");
+}
+
+#[test]
 fn a_new_host_at_the_address_of_a_member_exchanges_nothing() {
     // Production calls the host after staging was founded, or while it is still empty.
     for is_founded_first in [true, false] {

@@ -38,7 +38,7 @@ pub(super) fn expect_refill(trial: &mut Trial<'_, '_>) -> Result<String, String>
         return Ok("the peers rebuild the node".to_owned());
     }
 
-    trial.expect_report(1, &["accept_lost_records"])?;
+    trial.expect_report(1, &["quorate recover --part"])?;
     accept_loss_of_only_copy(trial)
 }
 
@@ -60,7 +60,7 @@ pub(super) fn emptied_two(trial: &mut Trial<'_, '_>) -> Result<String, String> {
             return Ok("the cause and the remedy are named".to_owned());
         }
         (_, Defense::Refuse) => {
-            trial.expect_report(1, &["accept_lost_records"])?;
+            trial.expect_report(1, &["quorate recover --part"])?;
             trial.restart_with(2, "--accept-lost-records")?;
             return accept_loss_of_only_copy(trial);
         }
@@ -103,7 +103,7 @@ pub(super) fn wrong_path(trial: &mut Trial<'_, '_>) -> Result<String, String> {
     trial.take_snapshot_when_stopped(3)?;
     trial.restart_empty(3)?;
     if trial.defense == Defense::Refuse {
-        trial.expect_report(1, &["accept_lost_records"])?;
+        trial.expect_report(1, &["quorate recover --part"])?;
     } else {
         trial.put("on-the-wrong-path")?;
         trial.expect_all_writes()?;

@@ -183,7 +183,7 @@ pub(super) fn everywhere(trial: &mut Trial<'_, '_>) -> Result<String, String> {
             trial.start_nodes(&[3])?;
         }
         _ => {
-            trial.expect_report(1, &["accept_lost_records"])?;
+            trial.expect_report(1, &["quorate recover --part"])?;
             trial.restart_with(1, "--accept-lost-records")?;
             trial.restart_with(2, "--accept-lost-records")?;
             trial.acknowledged = in_all_snapshots;
@@ -234,7 +234,7 @@ fn repair(trial: &mut Trial<'_, '_>, node: u64) -> Result<(), String> {
     match trial.defense {
         Defense::Rebuild | Defense::Refill => trial.expect_rebuild(node)?,
         Defense::Refuse => {
-            trial.expect_report(node, &["accept_lost_records"])?;
+            trial.expect_report(node, &["quorate recover --part"])?;
             trial.restart_with(node, "--accept-lost-records")?;
         }
         Defense::Merge => {}

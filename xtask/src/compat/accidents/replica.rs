@@ -38,7 +38,7 @@ pub(super) fn forked_log(trial: &mut Trial<'_, '_>) -> Result<String, String> {
 
     // n3 returns after the take-over.
     trial.start_nodes(&[3])?;
-    trial.expect_report(3, &["accept_lost_records"])?;
+    trial.expect_report(3, &["quorate recover --part"])?;
     trial.restart_with(3, "--accept-lost-records")?;
     trial.acknowledged = first_history;
     trial.put("last")?;
@@ -155,7 +155,7 @@ pub(super) fn deleted_roles(trial: &mut Trial<'_, '_>) -> Result<String, String>
         fs::remove_file(&segment).map_err(|error| files::describe(&segment, &error))?;
     }
     trial.start_nodes(&[1, 2, 3])?;
-    trial.expect_report(3, &["start once with `accept_lost_records`"])?;
+    trial.expect_report(3, &["quorate recover --part"])?;
 
     trial.restart_with(3, "--accept-lost-records")?;
     trial.put("second")?;

@@ -308,10 +308,7 @@ impl fmt::Display for Reason {
             }
             Self::OtherFounders { founders } => {
                 let names = names(founders);
-                write!(
-                    f,
-                    "has the founders [{names}]: give all initial members the same `founders`"
-                )
+                write!(f, "has the first members [{names}]: give all of them the same `peers`")
             }
             Self::OldVersion => f.write_str(
                 "runs release 0.1 of quorate: stop all nodes and clients, and start them with the \

@@ -50,7 +50,11 @@ impl AdminClient {
 
         let identities = surveys.iter().flatten().filter_map(|survey| survey.catalog.identity);
         if identities.chain(identity).collect::<BTreeSet<_>>().len() > 1 {
-            return Err(AdminError::failed(SEVERAL_CLUSTERS));
+            let found = addresses.iter().zip(&surveys).filter_map(|(address, survey)| {
+                Some(format!("{address} has {:016x}", survey.as_ref().ok()?.catalog.identity?))
+            });
+            let found = Vec::from_iter(found).join(", ");
+            return Err(AdminError::failed(format!("{SEVERAL_CLUSTERS}: {found}")));
         }
 
         // Prefer the host with the most running parts, to avoid an empty or removed one.
@@ -133,7 +137,7 @@ impl AdminClient {
 }
 
 const SEVERAL_CLUSTERS: &str = "the addresses belong to several clusters, or do not match \
-                                `identity`: ask each for its status, and name those of one";
+                                `identity`, so name those of one";
 
 /// The extra time that the called host may need to collect the statuses of its peers.
 const COLLECT_WITHIN: Duration = Duration::from_secs(20);

@@ -50,6 +50,7 @@ impl Wire for Survey {
             out,
         );
         put_list(self.survivors.iter().cloned(), out);
+        put_list(self.empty.iter().cloned(), out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -68,6 +69,7 @@ impl Wire for Survey {
                 Ok((name, members))
             })?,
             survivors: take_list(input, take_text)?,
+            empty: take_list(input, take_text)?,
         })
     }
 }

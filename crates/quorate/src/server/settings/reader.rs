@@ -100,7 +100,12 @@ impl Reader {
     /// Fails if any setting has not been taken, and reports the first one as unknown.
     pub fn check_rest(&self) -> Result<(), ConfigError> {
         if let Some((key, setting)) = self.settings.iter().min_by_key(|(_, setting)| setting.line) {
-            return Err(self.error_at(setting.line, key, "the key is unknown"));
+            let reason = if REMOVED_KEYS.contains(&key.as_str()) {
+                "the key is unknown since release 0.2: see \"Removed settings\" in the changelog"
+            } else {
+                "the key is unknown"
+            };
+            return Err(self.error_at(setting.line, key, reason));
         }
         #[cfg(feature = "toml")]
         self.check_variables()?;
@@ -228,3 +233,7 @@ const REQUIRED_FOR_TLS: [&str; 4] = ["tls.domain", "tls.authorities", "tls.certi
 
 /// Errors truncate a key to this length.
 const KEY_CHARS_MAX: usize = 40;
+
+/// An operator who sets one of these relies on a guard that it does not give.
+pub(super) const REMOVED_KEYS: [&str; 5] =
+    ["accept_lost_records", "bootstrap", "creates_directory", "founders", "main_part"];

@@ -42,8 +42,8 @@ impl Value {
 
     pub fn path(self) -> Converted<PathBuf> {
         let path = PathBuf::from(self.text()?);
-        if path.starts_with("~") {
-            return Err("only a shell expands `~`: write the whole path");
+        if path.starts_with("~") || path.to_string_lossy().starts_with('$') {
+            return Err("only a shell expands `~` and `$`: write the whole path");
         }
         Ok(path)
     }
@@ -90,7 +90,7 @@ impl Value {
         };
         let duration = duration.filter(|duration| !duration.is_zero() && *duration <= DURATION_MAX);
         duration
-            .ok_or("expected a time with its unit, such as \"150ms\" or \"10s\", up to ten years")
+            .ok_or("expected a time with its unit, such as \"150ms\", above 0 and up to ten years")
     }
 
     /// Reads a range: either a table with `start` and `end`, or one duration `d`, meaning
@@ -117,7 +117,9 @@ impl Value {
             other => other.text().ok().and_then(|text| parse_bytes(&text)),
         };
         let bytes = bytes.and_then(|bytes| usize::try_from(bytes).ok());
-        bytes.filter(|bytes| *bytes > 0).ok_or("expected a size, such as \"64 KiB\" or 65536")
+        bytes
+            .filter(|bytes| *bytes > 0)
+            .ok_or("expected a size above 0, such as \"64 KiB\" or 65536")
     }
 
     pub fn node(self) -> Converted<NodeId> {

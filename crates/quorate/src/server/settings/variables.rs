@@ -3,6 +3,7 @@
 //! Not every unknown variable is a mistake: Kubernetes sets some for each service, and applications
 //! may have their own.
 
+use super::reader::REMOVED_KEYS;
 use super::{ConfigError, Reader};
 
 impl Reader {
@@ -38,7 +39,3 @@ fn is_near(key: &str, meant: &str) -> bool {
     let max_edits = if meant.len() < 8 { 1 } else { 2 };
     strsim::osa_distance(key, meant) <= max_edits
 }
-
-/// An operator who sets one of these relies on a guard that it does not give.
-const REMOVED_KEYS: [&str; 5] =
-    ["accept_lost_records", "bootstrap", "creates_directory", "founders", "main_part"];

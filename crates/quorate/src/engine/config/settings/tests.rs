@@ -124,7 +124,7 @@ fn a_mistake_is_reported_with_its_file_its_line_and_its_key() {
         ("check_interval = \"99999y\"", "node.toml:1: `check_interval`: expected a time"),
         ("max_requests = -1", "node.toml:1: `max_requests`: expected a whole number above 0"),
         ("lease_reads = \"secret\"", "node.toml:1: `lease_reads`: expected true or false"),
-        ("founders = []", "node.toml:1: `founders`: the key is unknown"),
+        ("founders = []", "node.toml:1: `founders`: the key is unknown since release 0.2"),
         ("bootstrap = true", "node.toml:1: `bootstrap`: the key is unknown"),
         ("tls = \"secret\"", "node.toml:1: `tls`: the key is unknown"),
         ("\n\nlisten = secret", "node.toml:3: "),
@@ -158,7 +158,10 @@ fn a_mistyped_variable_is_refused_but_none_of_kubernetes() {
 fn a_tilde_in_a_path_is_refused() {
     let error =
         read(LEAST.replace("\"data\"", "\"~/poll\""), &[]).expect_err("no shell has read it");
-    assert_eq!(error, "node.toml:2: `data`: only a shell expands `~`: write the whole path");
+    assert_eq!(
+        error,
+        "node.toml:2: `data`: only a shell expands `~` and `$`: write the whole path"
+    );
 }
 
 #[test]
