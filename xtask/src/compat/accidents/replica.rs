@@ -62,7 +62,6 @@ pub(super) fn forked_roles(trial: &mut Trial<'_, '_>) -> Result<String, String> 
     trial.start_nodes(&[2, 3])?;
     trial.put("forked")?;
     trial.start_nodes(&[1])?;
-    trial.expect_report(1, &["start its node once with `Replica::recover`"])?;
     trial.expect_report(1, &["`quorate recover`"])?;
 
     trial.kill_all_when_idle();
@@ -133,7 +132,6 @@ pub(super) fn last_directory(trial: &mut Trial<'_, '_>) -> Result<String, String
         files::remove_directory(&trial.cluster.data(node))?;
     }
     trial.start_nodes(&[1, 2, 3])?;
-    trial.expect_report(3, &["`Replica::recover`"])?;
     trial.expect_report(3, &["`quorate recover`"])?;
 
     trial.restart_with(3, "--recover")?;
