@@ -8,7 +8,7 @@
 //! ```text
 //! DataDir    reads and writes the small files next to the logs, and checks them before a start
 //! Run        one run of a node, from start to stop: makes and checks claims, collects warnings
-//! Upkeep     the background thread that saves the claims of peers and verifies the logs
+//! Upkeep     the background work that saves the claims of peers and verifies the logs
 //! ```
 //!
 //! `Node`, `Shards` and the hosted cores share this code, which is not part of the public API.
@@ -42,7 +42,7 @@ pub use self::image::{Image, OldRecords};
 pub(crate) use self::owned::{find_owned, has_owner};
 pub use self::run::{OnRollback, Run, RunConfig};
 pub use self::salvage::Salvaged;
-pub use self::upkeep::{ScopedUpkeep, Upkeep};
+pub use self::upkeep::Upkeep;
 pub use crate::disk::Place;
 
 /// The directory of one node.

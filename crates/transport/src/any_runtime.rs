@@ -155,6 +155,23 @@ impl AnyRuntime {
         Ok(outcome.unwrap_or_else(|panic| resume_unwind(panic)))
     }
 
+    /// Starts `upkeep`, which blocks. Returns the future that runs its rounds as blocking work, so
+    /// all directories share the threads, and one that hangs delays no other.
+    #[cfg(feature = "wal")]
+    pub fn start_upkeep(
+        &self,
+        upkeep: &quorate_wal::data_dir::Upkeep,
+        each_second: impl FnMut() + Send + 'static,
+    ) -> BoxFuture<'static, ()> {
+        let runtime = self.clone();
+        let blocking = move |round: Box<dyn FnOnce() + Send>| {
+            let runtime = runtime.clone();
+            // A round that finds no thread is repeated.
+            async move { _ = runtime.blocking(round).await }
+        };
+        Box::pin(upkeep.start(self.clone(), blocking, each_second))
+    }
+
     /// Runs `task` on a new thread, where it may block, in the context of this runtime.
     #[cfg(feature = "wal")]
     pub fn spawn_thread(&self, task: BoxFuture<'static, ()>) -> io::Result<()> {

@@ -7,9 +7,10 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::task::Waker;
 use std::time::{Duration, SystemTime};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use quorate_core::witness::Claim;
 use quorate_core::{Disk, NodeId, SplitMix64};
 
@@ -37,8 +38,6 @@ pub struct Run<D: Disk = Directory> {
     fork_remedy: OnceLock<&'static str>,
     /// Never locked during I/O, because the task of the sockets takes this lock.
     pub(super) state: Mutex<State<D>>,
-    /// Wakes the upkeep when the notes have changed, and when the run ends.
-    pub(super) changed: Condvar,
     /// Locked during I/O. Lock it before `state`.
     files: Mutex<Files<D>>,
 }
@@ -81,7 +80,8 @@ pub(super) struct State<D: Disk> {
     notes: Notes,
     /// Whether the notes have changed since their last write.
     pub(super) is_dirty: bool,
-    pub(super) is_ending: bool,
+    /// Woken when they change.
+    pub(super) upkeep: Option<Waker>,
     /// Whether the start of this run is durable.
     is_recorded: bool,
     has_had_session: bool,
@@ -173,7 +173,7 @@ impl<D: Disk> Run<D> {
             logs,
             notes,
             is_dirty: false,
-            is_ending: false,
+            upkeep: None,
             is_recorded: false,
             has_had_session: false,
             checked_by: BTreeSet::new(),
@@ -197,7 +197,6 @@ impl<D: Disk> Run<D> {
             is_accepted_copy,
             fork_remedy: OnceLock::new(),
             state: Mutex::new(state),
-            changed: Condvar::new(),
             files: Mutex::new(files),
         })
     }
@@ -239,7 +238,7 @@ impl<D: Disk> Run<D> {
         if state.notes.commit_index < index {
             state.notes.commit_index = index;
             state.notes.commit_term = term;
-            self.mark_dirty(&mut state);
+            state.mark_dirty();
         }
     }
 
@@ -366,16 +365,16 @@ impl<D: Disk> Run<D> {
     fn is_active(&self, state: &State<D>) -> bool {
         state.has_had_session && positions_of(&state.logs) != self.history.current().positions
     }
-
-    fn mark_dirty(&self, state: &mut State<D>) {
-        if !state.is_dirty {
-            state.is_dirty = true;
-            self.changed.notify_one();
-        }
-    }
 }
 
 impl<D: Disk> State<D> {
+    fn mark_dirty(&mut self) {
+        self.is_dirty = true;
+        if let Some(upkeep) = self.upkeep.take() {
+            upkeep.wake();
+        }
+    }
+
     /// Returns why a log refuses writes, unless its disk is full.
     fn stall(&self) -> Option<String> {
         self.findings.deletion.clone().or_else(|| self.findings.missing_resource(&self.logs))

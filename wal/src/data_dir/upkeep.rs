@@ -1,89 +1,97 @@
-//! The owner of a run, and the thread that does its blocking work.
+//! The owner of a run, and the schedule of its blocking work.
 
+use std::fmt;
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
-use std::thread::{Builder, JoinHandle, Scope};
-use std::time::{Duration, Instant};
+use std::task::Poll;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_core::witness::Witness as _;
-use quorate_core::{Disk, Timer};
+use quorate_core::{Disk, Instant, Timer};
 
-use super::run::State;
 use super::{DataDir, Run, RunConfig};
 use crate::disk::Directory;
 use crate::log::Wal;
 
-/// Owns a [`Run`]. Its thread saves the notes of the run, and inspects its files. No request waits
-/// for that thread.
+/// Owns a [`Run`]. In rounds for which no request waits, it saves the notes of the run, and
+/// inspects its files.
 ///
 /// Dropping it ends the run, after a last save. Drop it while the directory is still locked.
-#[derive(Debug)]
 pub struct Upkeep<D: Disk = Directory> {
     run: Arc<Run<D>>,
-    thread: Option<JoinHandle<()>>,
+    /// The caller's further work. Locked during a round, and `None` while no round may begin.
+    each_second: Arc<Mutex<Option<Work>>>,
 }
 
-/// Ends the thread of [`Upkeep::start_in`] when it is dropped.
-#[derive(Debug)]
-pub struct ScopedUpkeep<'a, D: Disk = Directory>(&'a Run<D>);
+type Work = Box<dyn FnMut() + Send>;
 
 impl<D: Disk + 'static> Upkeep<D> {
-    /// Opens a run, as [`Run::open`] does. Until the thread starts, nothing is written.
+    /// Opens a run, as [`Run::open`] does. Until the start, nothing is written.
     pub fn open(directory: DataDir<D>, logs: Vec<Wal<D>>, config: RunConfig) -> io::Result<Self> {
-        Ok(Self { run: Arc::new(Run::open(directory, logs, config)?), thread: None })
+        let run = Arc::new(Run::open(directory, logs, config)?);
+        Ok(Self { run, each_second: Arc::default() })
     }
 
-    /// Makes the start of the run durable, and starts the thread.
-    pub fn start(&mut self) -> io::Result<()> {
+    /// Makes the start of the run durable, which blocks. Returns the future that schedules the
+    /// rounds, and never ends. `blocking` must run each round where it may block.
+    pub fn start<T, B, F, W>(
+        &self,
+        timer: T,
+        blocking: B,
+        each_second: W,
+    ) -> impl Future<Output = ()> + use<D, T, B, F, W>
+    where
+        T: Timer,
+        B: Fn(Box<dyn FnOnce() + Send>) -> F,
+        F: Future<Output = ()>,
+        W: FnMut() + Send + 'static,
+    {
+        // Without room for the history, the node runs without claims. The rounds try again.
+        _ = self.run.save();
+        *self.each_second.lock() = Some(Box::new(each_second));
+
         let run = Arc::clone(&self.run);
-        self.thread = Some(self.begin().spawn(move || keep_up(&run, || {}))?);
-        Ok(())
-    }
-
-    /// Like [`start`](Self::start), for a caller with further work, which may block.
-    pub fn start_in<'a>(
-        &'a self,
-        scope: &'a Scope<'a, '_>,
-        each_second: impl FnMut() + Send + 'a,
-    ) -> io::Result<ScopedUpkeep<'a, D>> {
-        self.begin().spawn_scoped(scope, || keep_up(&self.run, each_second))?;
-        Ok(ScopedUpkeep(&self.run))
-    }
-
-    /// Like [`start`](Self::start), in virtual time: the future does the work of the thread, and
-    /// never ends.
-    pub fn start_inline<T: Timer>(&self, timer: T) -> impl Future<Output = ()> + use<D, T> {
-        let run = Arc::clone(&self.run);
-        _ = run.save();
+        let each_second = Arc::clone(&self.each_second);
         async move {
+            let mut inspect_at = timer.now() + INSPECT_INTERVAL;
+            let mut pause = WRITE_PAUSE_MIN;
             loop {
-                timer.sleep_until(timer.now() + INSPECT_INTERVAL).await;
-                run.inspect();
-                _ = run.save();
+                wait_for_notes(&run, &timer, inspect_at).await;
+                let inspects = timer.now() >= inspect_at;
+                let shared = (Arc::clone(&run), Arc::clone(&each_second));
+                blocking(Box::new(move || run_round(&shared.0, &shared.1, inspects))).await;
+                if inspects {
+                    inspect_at = timer.now() + INSPECT_INTERVAL;
+                }
+
+                // Under constant load, frequent writes of the notes would slow the log's syncs.
+                timer.sleep_until(inspect_at.min(timer.now() + pause)).await;
+                let is_busy = run.state.lock().is_dirty;
+                pause = if is_busy { INSPECT_INTERVAL.min(2 * pause) } else { WRITE_PAUSE_MIN };
             }
         }
     }
+}
 
+impl<D: Disk> Upkeep<D> {
     /// Returns the run.
     #[must_use]
     pub const fn run(&self) -> &Arc<Run<D>> {
         &self.run
     }
 
-    fn begin(&self) -> Builder {
-        // Without room for the history, the node runs without claims. The thread tries again.
-        _ = self.run.save();
-        Builder::new().name("quorate-upkeep".to_owned())
+    /// Waits for the present round, lets no further one begin, and drops `each_second`.
+    pub fn stop(&self) {
+        *self.each_second.lock() = None;
     }
 }
 
 impl<D: Disk> Drop for Upkeep<D> {
     fn drop(&mut self) {
-        end_thread(&self.run);
-        if let Some(thread) = self.thread.take() {
-            // A panic of the thread has been printed.
-            _ = thread.join();
-        }
+        self.stop();
 
         // A start that has failed leaves the directory unchanged.
         if self.run.claim().is_some() {
@@ -94,49 +102,36 @@ impl<D: Disk> Drop for Upkeep<D> {
     }
 }
 
-impl<D: Disk> Drop for ScopedUpkeep<'_, D> {
-    fn drop(&mut self) {
-        end_thread(self.0);
+impl<D: Disk> fmt::Debug for Upkeep<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Upkeep").field("run", &self.run).finish_non_exhaustive()
     }
 }
 
-fn end_thread<D: Disk>(run: &Run<D>) {
-    run.state.lock().is_ending = true;
-    run.changed.notify_one();
+/// Waits until the notes have changed, or until `deadline`.
+async fn wait_for_notes<D: Disk>(run: &Run<D>, timer: &impl Timer, deadline: Instant) {
+    let mut timeout = pin!(timer.sleep_until(deadline));
+    let changed = poll_fn(|context| {
+        let mut state = run.state.lock();
+        if state.is_dirty {
+            return Poll::Ready(());
+        }
+        state.upkeep = Some(context.waker().clone());
+        drop(state);
+        timeout.as_mut().poll(context)
+    });
+    changed.await;
 }
 
-#[expect(clippy::disallowed_methods, reason = "this thread runs in real time")]
-fn keep_up<D: Disk>(run: &Run<D>, mut each_second: impl FnMut()) {
-    let mut inspect_at = Instant::now() + INSPECT_INTERVAL;
-    let mut pause = WRITE_PAUSE_MIN;
-    loop {
-        if !wait(run, inspect_at, |state| state.is_dirty) {
-            return;
-        }
-        run.write_notes();
-
-        if Instant::now() >= inspect_at {
-            run.inspect();
-            // The run keeps the error as a warning.
-            _ = run.save();
-            each_second();
-            inspect_at = Instant::now() + INSPECT_INTERVAL;
-        }
-
-        if !wait(run, inspect_at.min(Instant::now() + pause), |_| false) {
-            return;
-        }
-        // Under constant load, frequent writes of the notes would slow the syncs of the log down.
-        let is_busy = run.state.lock().is_dirty;
-        pause = if is_busy { INSPECT_INTERVAL.min(2 * pause) } else { WRITE_PAUSE_MIN };
+fn run_round<D: Disk>(run: &Run<D>, each_second: &Mutex<Option<Work>>, inspects: bool) {
+    let Some(each_second) = &mut *each_second.lock() else { return };
+    run.write_notes();
+    if inspects {
+        run.inspect();
+        // The run keeps the error as a warning.
+        _ = run.save();
+        each_second();
     }
-}
-
-/// Waits until `deadline`, or until `is_due` holds. Returns `false` if the run is ending.
-fn wait<D: Disk>(run: &Run<D>, deadline: Instant, is_due: impl Fn(&State<D>) -> bool) -> bool {
-    let mut state = run.state.lock();
-    run.changed.wait_while_until(&mut state, |state| !state.is_ending && !is_due(state), deadline);
-    !state.is_ending
 }
 
 /// A power failure may take the claims that peers have made within this time.

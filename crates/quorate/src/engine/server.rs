@@ -98,7 +98,6 @@ impl<B> Server<B> {
         R: FnOnce(L, &Upkeep) -> Result<T, StartError> + Send + 'static,
     {
         let runtime = &self.config.runtime().clone();
-        let has_threads = self.config.has_threads();
         let opening = async {
             let config = self.config.clone();
             let read = blocking(runtime, move || {
@@ -108,27 +107,24 @@ impl<B> Server<B> {
             let read = read.await?;
 
             let upkeep = Box::pin(run_all(&mut self.upkeep));
-            let (storage, mut checked) =
+            let (storage, checked) =
                 open_checked(&self.config, &self.sockets.tcp, upkeep, open_log).await?;
 
             let files = Arc::clone(&self.files);
+            let own_runtime = runtime.clone();
             let opened = blocking(runtime, move || {
                 let opened = read(storage, &checked.upkeep)?;
                 files.measure_size();
-                if has_threads {
-                    checked.upkeep.start().map_err(StartError::Thread)?;
-                }
-                Ok((opened, checked))
+                let rounds = own_runtime.start_upkeep(&checked.upkeep, || {});
+                Ok((opened, checked, rounds))
             });
             opened.await
         };
 
         // The connections run in this future meanwhile, under the executor of the caller.
         match runtime.poll_in_context(opening).await {
-            Ok((opened, checked)) => {
-                if !has_threads {
-                    self.add_upkeep(checked.upkeep.start_inline(runtime.clone()));
-                }
+            Ok((opened, checked, rounds)) => {
+                self.add_upkeep(rounds);
                 self.checked = Some(checked);
                 Ok(opened)
             }

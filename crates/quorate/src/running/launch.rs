@@ -78,7 +78,7 @@ struct OpenNode<S> {
     environment: Environment,
     barrier: Arc<Barrier>,
     upkeep: Upkeep,
-    opened: Opened<S>,
+    opened: Arc<Opened<S>>,
     directory: OwnDirectory,
 }
 
@@ -101,7 +101,10 @@ impl<S> OpenNode<S> {
         let directory = OwnDirectory::acquire(&environment.directory)?;
         let (opened, upkeep) = open_storage(&directory, &config, &environment, open)?;
         let barrier = Barrier::new(config.place(), opened.logs.clone());
-        Ok((Self { config, environment, barrier, upkeep, opened, directory }, sockets))
+        Ok((
+            Self { config, environment, barrier, upkeep, opened: Arc::new(opened), directory },
+            sockets,
+        ))
     }
 
     /// Asks the peers whether the directory was rolled back. Returns `true` if it was, and they can
@@ -129,7 +132,7 @@ impl<S> OpenNode<S> {
         }
 
         let barrier = Barrier::new(config.place(), opened.logs.clone());
-        Ok(Self { config, environment, barrier, upkeep, opened, directory })
+        Ok(Self { config, environment, barrier, upkeep, opened: Arc::new(opened), directory })
     }
 
     /// Builds the core from the records in the log. Blocks on disk I/O.
@@ -202,28 +205,25 @@ impl<S> OpenNode<S> {
         }
     }
 
-    /// Does the periodic housekeeping. Saves the log's mark (how far it is synced) and the ids of
-    /// the peers' directories, and refreshes the warnings. Blocks on disk I/O.
-    async fn keep_up<R>(&self)
-    where
-        S: Storage<R>,
-    {
-        let Self { config, environment, opened, .. } = self;
-        opened.keep_up(&environment.directory).await;
-        environment.save_pins(&config.place());
-        environment.update_warnings();
-        environment.log_peer_changes();
-    }
-
     /// Makes the last records durable, unless the driver has failed.
     async fn close<R>(&self, driven: Result<(), StopError>) -> Result<(), StopError>
     where
         S: Storage<R>,
     {
+        self.upkeep.stop();
         self.environment.save_pins(&self.config.place());
         driven?;
         self.opened.close().await
     }
+}
+
+/// Does the periodic housekeeping. Saves the log's mark (how far it is synced) and the ids of the
+/// peers' directories, and refreshes the warnings. Blocks on disk I/O.
+async fn keep_up<R>(opened: &Opened<impl Storage<R>>, environment: &Environment) {
+    opened.keep_up(&environment.directory).await;
+    environment.save_pins(&environment.part.place());
+    environment.update_warnings();
+    environment.log_peer_changes();
 }
 
 /// Opens the storage, and lets the peers check the directory for a rollback.

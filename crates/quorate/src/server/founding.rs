@@ -5,8 +5,7 @@
 //!
 //! - An empty host joins a cluster that lists it, once one of its peers has called it as a member.
 //! - If all first members are empty, `init` asks the lowest one to found a cluster. On loopback,
-//! that
-//!   host does so unasked.
+//!   that host does so unasked.
 //! - A host with old or restored data waits until a majority of its members runs with such data,
 //!   or until an operator recovers from it.
 //!

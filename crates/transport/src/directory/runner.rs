@@ -13,7 +13,9 @@ use futures::executor::block_on;
 use futures::future::{self, BoxFuture, Either, FutureExt as _, Shared, select};
 use futures::stream::StreamExt as _;
 use parking_lot::Mutex;
-use quorate_core::{Closed, Instant, NodeId, Protocol, RequestError, Transport, Wire};
+use quorate_core::{
+    Closed, Instant, NodeId, Protocol, RequestError, Runtime as _, Transport, Wire,
+};
 use quorate_wal::data_dir::Run;
 
 use super::abandoned::{self, CoreThread, Starting};
@@ -155,18 +157,23 @@ where
             ending: ended.map(|end| end.unwrap_or(Err(StopError::Panicked))).boxed().shared(),
         };
 
-        let outcome = thread::scope(|scope| {
-            let each_second = || {
+        let log = Arc::new(log);
+        let each_second = {
+            let log = Arc::clone(&log);
+            let config = config.clone();
+            let run = Arc::clone(upkeep.run());
+            move || {
                 block_on(log.keep_up(&config));
-                health.inspect(upkeep.run());
-            };
-            let _upkeep = upkeep.start_in(scope, each_second).map_err(StartError::Thread)?;
+                config.health.inspect(&run);
+            }
+        };
+        runtime.spawn(runtime.start_upkeep(&upkeep, each_second));
 
-            // If the caller has dropped its future, this drops `alive`, which stops the core.
-            _ = announcer.send(Self { commands, node: Arc::new(node), owner: None });
-            let driver = drive(driver, NoPeers(closing), &log.storage, runtime);
-            Ok::<_, StartError>(block_on_with_tasks(driver, tasks))
-        })?;
+        // If the caller has dropped its future, this drops `alive`, which stops the core.
+        _ = announcer.send(Self { commands, node: Arc::new(node), owner: None });
+        let driver = drive(driver, NoPeers(closing), &log.storage, runtime);
+        let outcome = block_on_with_tasks(driver, tasks);
+        upkeep.stop();
         let mut outcome = outcome.and_then(|()| block_on(log.close()));
         if outcome.is_ok() && runtime_end.peek().is_some() {
             outcome = Err(StopError::RuntimeEnded);

@@ -64,7 +64,7 @@ impl<D: Disk> Witness for Run<D> {
 
     fn remember(&self, peer: NodeId, claim: Claim) {
         let mut state = self.state.lock();
-        self.mark_dirty(&mut state);
+        state.mark_dirty();
         state.notes.keep_first_claim(peer, claim);
 
         let claims = &mut state.notes.claims;
@@ -106,7 +106,7 @@ impl<D: Disk> Witness for Run<D> {
         let kind = if has_taken_part { RollbackKind::Forked } else { RollbackKind::OldCopy };
         state.notes.rollback.get_or_insert(Rollback { peer, kind });
         state.notes.recalled_timeline = state.notes.recalled_timeline.max(recalled.timeline);
-        self.mark_dirty(&mut state);
+        state.mark_dirty();
         Verdict::FallsShort
     }
 
@@ -139,13 +139,13 @@ impl<D: Disk> Witness for Run<D> {
         if !has_majority && self.fork_remedy.get().is_some() {
             state.notes.rollback.get_or_insert(Rollback { peer, kind: RollbackKind::PeerForked });
         }
-        self.mark_dirty(&mut state);
+        state.mark_dirty();
     }
 
     fn rule_out_fork(&self) {
         let mut state = self.state.lock();
         state.notes.rollback.take_if(|rollback| rollback.kind == RollbackKind::PeerForked);
-        self.mark_dirty(&mut state);
+        state.mark_dirty();
     }
 
     fn note_session(&self) {
@@ -160,7 +160,7 @@ impl<D: Disk> Witness for Run<D> {
         let mut state = self.state.lock();
         let kind = state.notes.rollback.map(|rollback| rollback.kind);
         state.notes.has_own_address = kind == Some(RollbackKind::OldCopy);
-        self.mark_dirty(&mut state);
+        state.mark_dirty();
     }
 
     fn has_own_address(&self) -> bool {

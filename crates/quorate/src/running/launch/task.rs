@@ -10,7 +10,7 @@ use quorate_transport::Application;
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::directory::{StartError, StopError};
 
-use super::{Launch, OpenNode, Owner, Started, ending};
+use super::{Launch, OpenNode, Owner, Started, ending, keep_up};
 use crate::running::SendProtocol;
 
 impl<P, A, S> Launch<P, A, S>
@@ -35,12 +35,13 @@ where
         let (ending, report_end) = ending();
         let started = node.started(commands, ending);
 
-        let upkeep = node.upkeep.start_inline(runtime.clone());
+        // The storage waits in virtual time, so its housekeeping cannot be blocking work.
+        let upkeep = runtime.start_upkeep(&node.upkeep, || {});
         let run = async move {
-            let keep_up = async {
+            let housekeeping = async {
                 loop {
                     node.environment.runtime().sleep(Duration::from_secs(1)).await;
-                    node.keep_up().await;
+                    keep_up(&node.opened, &node.environment).await;
                 }
             };
 
@@ -48,7 +49,7 @@ where
             let driven = tokio::select! {
                 biased;
                 driven = node.drive(core, sockets) => driven,
-                ((), never) = join(upkeep, keep_up) => never,
+                ((), never) = join(upkeep, housekeeping) => never,
             };
             node.close(driven).await
         };

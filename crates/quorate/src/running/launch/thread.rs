@@ -1,17 +1,19 @@
 //! Runs a node on a thread of its own, so that its commands delay no other node or part.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
 use std::thread;
 
+use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::executor::block_on;
-use quorate_core::{Protocol, Storage, Wire};
+use quorate_core::{Protocol, Runtime as _, Storage, Wire};
 use quorate_transport::Application;
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::directory::{STACK_BYTES, StartError, StopError};
 use quorate_transport::tcp::Tcp;
 
-use super::{Ending, Launch, OpenNode, Started, ending};
+use super::{Ending, Launch, OpenNode, Started, ending, keep_up};
 use crate::running::Environment;
 
 /// Stops the node when it is dropped.
@@ -82,13 +84,16 @@ where
         }
         let (core, commands) = node.replay(build)?;
 
-        let driven = thread::scope(|scope| {
-            let each_second = || runtime.enter(|| block_on(node.keep_up()));
-            let _upkeep = node.upkeep.start_in(scope, each_second)?;
-            announce(node.started(commands, ending));
-            Ok(block_on(node.drive(core, sockets)))
-        });
-        Ok(block_on(node.close(driven.map_err(StartError::Thread)?)))
+        let opened = Arc::clone(&node.opened);
+        let environment = node.environment.clone();
+        let each_second = move || block_on(keep_up(&opened, &environment));
+        // Dropping the handle cancels the task.
+        let (rounds, _task) = runtime.start_upkeep(&node.upkeep, each_second).remote_handle();
+        runtime.spawn(rounds);
+
+        announce(node.started(commands, ending));
+        let driven = block_on(node.drive(core, sockets));
+        Ok(block_on(node.close(driven)))
     }
 }
 
