@@ -44,6 +44,13 @@ struct State {
     invitations: BTreeMap<NodeId, u64>,
 }
 
+/// The answer of whichever host listens at `address`.
+struct Answer<'a> {
+    address: &'a str,
+    client: rpc::Client,
+    survey: Survey,
+}
+
 impl Surveyor {
     /// Tells the peers that this host has changed, so that they survey it soon.
     pub(super) fn announce(&self) {
@@ -184,19 +191,22 @@ impl Shared {
         let has_news = self.surveyor.state.lock().informed.insert(peer);
         let addresses = self.context.addresses_of(peer);
         let mut calls: FuturesUnordered<_> =
-            addresses.iter().map(|address| self.ask_at(peer, address, has_news)).collect();
+            addresses.iter().map(|address| self.call_survey(peer, address, has_news)).collect();
 
         // Take the first address that answers, or else the last error.
         let mut outcome = Err("it has no address".to_owned());
+        let mut is_delivered = false;
         while outcome.is_err()
             && let Some(next) = calls.next().await
         {
-            outcome = next;
+            is_delivered |= next.is_ok();
+            outcome = next.and_then(|answer| self.check_answer(peer, answer));
         }
 
         let mut state = self.surveyor.state.lock();
-        if outcome.is_err() {
-            // The peer may have missed the news, so tell it again next time.
+        if !is_delivered {
+            // The peer may have missed the news, so tell it again next time. A wrong host is not
+            // told again, or two of them would wake each other without a pause.
             state.informed.remove(&peer);
         }
         let former = state.outcomes.insert(peer, outcome.clone());
@@ -220,6 +230,15 @@ impl Shared {
         address: &str,
         has_news: bool,
     ) -> Result<Survey, String> {
+        self.check_answer(peer, self.call_survey(peer, address, has_news).await?)
+    }
+
+    async fn call_survey<'a>(
+        &self,
+        peer: NodeId,
+        address: &'a str,
+        has_news: bool,
+    ) -> Result<Answer<'a>, String> {
         let context = &self.context;
         let cached = self.surveyor.state.lock().clients.get(address).cloned();
         let client = cached.unwrap_or_else(|| {
@@ -238,7 +257,12 @@ impl Shared {
         };
         drop(state);
         let survey = answer.ok_or_else(|| format!("{address} has not answered in time"))??;
+        Ok(Answer { address, client, survey })
+    }
 
+    fn check_answer(&self, peer: NodeId, answer: Answer<'_>) -> Result<Survey, String> {
+        let Answer { address, client, survey } = answer;
+        let context = &self.context;
         if survey.node != peer {
             let found = survey.node;
             return Err(format!("{found} answers at {address}: each address must name one host"));

@@ -280,6 +280,23 @@ fn an_empty_host_does_not_join_a_cluster_that_has_its_id_at_another_address() {
 }
 
 #[test]
+fn hosts_of_two_clusters_ask_each_other_rarely() {
+    let world = world(10);
+    let hosts = [(1, "staging"), (2, "production")].map(|(id, cluster)| {
+        let mut settings = config_among(id, &[1, 2]);
+        cluster.clone_into(&mut settings.cluster);
+        world.start_with(world.builder(settings).transport(world.network.join(NodeId(id))))
+    });
+    world.pass(10);
+    assert_reports(&world, &hosts[0], "belongs to the cluster `production`");
+
+    let before = world.network.stats().sent;
+    world.pass(10);
+    let frames = world.network.stats().sent - before;
+    assert!((1..300).contains(&frames), "{frames} frames");
+}
+
+#[test]
 fn a_host_that_its_peers_refuse_serves_nothing() {
     let staging = World::new(8);
     let hosts = staging.bootstrap();
