@@ -24,10 +24,12 @@ impl Shared {
             members = part.hosts();
         }
 
+        // A host of 0.1 has taken its identity from its main part, and has not always saved it. In
+        // a later release, a part has another identity than its host.
+        let is_of_release_0_1 = part.0.is_standalone || context.catalog.lock().is_version_1;
         let mut stored_identity = None;
         if let Some(Roster { identity, members: of_part }) = roster {
-            // The identity of a part that has run on a host is not that of the host.
-            stored_identity = identity.filter(|_| part.0.is_standalone);
+            stored_identity = identity.filter(|_| is_of_release_0_1);
             for (node, address) in of_part {
                 members.insert(node, part.address_of(node).unwrap_or(address));
             }
@@ -36,7 +38,7 @@ impl Shared {
         let mut old_data = context.old_data.lock();
         let old = old_data.get_or_insert_default();
         old.identity = old.identity.or(stored_identity);
-        old.is_anonymous = part.0.is_standalone && old.identity.is_none();
+        old.is_anonymous = is_of_release_0_1 && old.identity.is_none();
         old.members.append(&mut members);
 
         // The part has only waited for a cluster, so the host counts as empty.

@@ -169,7 +169,7 @@ pub fn back_up_and_restore<S: Subject>() -> Result<(), Failure> {
     cluster.kill(1);
     fs::remove_dir_all(cluster.directory(1))?;
     cluster.start(1, &arguments)?;
-    expect_line(&cluster, 1, 0, "its former cluster runs at")?;
+    expect_line(&cluster, 1, 0, "has admitted another directory")?;
     if attempt(async || S::write(nodes.target(1), LATER_ITEM - 1).await).is_ok() {
         return Err("the held node has acknowledged a write".into());
     }
