@@ -188,7 +188,8 @@ impl Outside {
                 shell::shown(command.env("DATABASE_URL", server.url("postgres")))
                     .map_err(|error| format!("cargo cannot be started: {error}"))?;
             let expected = format!(
-                "trip {run}: the step card was refused: card declined\nevent {run}: created\n"
+                "trip {run}: the step card was refused: card declined\n\
+                 event for order {run}: created\n"
             );
             if !is_good || output != expected {
                 return Err(format!("run {run} of the program for PostgreSQL printed {output:?}"));
