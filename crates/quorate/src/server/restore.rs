@@ -78,8 +78,10 @@ impl HostBuilder {
         // A restore of everything founds a new cluster, so that no directory of the former one, or
         // of another restore, can join it.
         let is_in_backup = |name| outline.info.parts.contains_key(name);
-        let founds_cluster = root.catalog.awaits_new_identity()
-            || (parts.is_empty() && root.stored_parts.keys().all(is_in_backup));
+        let is_whole = parts.is_empty() && root.stored_parts.keys().all(is_in_backup);
+        // Only a restored part marks the catalog as waiting for its new identity.
+        let has_parts = !outline.info.parts.is_empty();
+        let founds_cluster = root.catalog.awaits_new_identity() || (is_whole && has_parts);
 
         // Save the catalog first. If the restore is interrupted, it keeps the parts from
         // bootstrapping as new, empty ones.

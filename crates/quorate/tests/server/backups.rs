@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Cursor;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{Either, join_all, select};
@@ -84,6 +85,19 @@ fn a_restored_cluster_refuses_the_directories_from_before() {
     let status = world.time.run(restored[0].0.status()).to_string();
     assert!(status.contains("n3: it belongs to another cluster"), "{status}");
     assert!(world.time.run(add(&forgotten.1, "stale")).is_err());
+}
+
+#[test]
+fn a_backup_without_parts_restores_a_cluster_that_needs_no_init() {
+    let world = World::new(8);
+    let hosts = [1, 2, 3].map(|id| world.start(config(id)));
+    world.pass(5);
+    let file = backup(&world, &hosts[0]).unwrap();
+
+    let later = World::new(9);
+    later.is_founded.store(true, Ordering::Relaxed);
+    let restored = [1, 2, 3].map(|id| start_restored(&later, id, &file));
+    assert_eq!(later.time.run(add(&restored[0].1, "first")), Ok(1));
 }
 
 fn start_words(world: &World, id: u64) -> (Host, quorate::Node<Words>) {
