@@ -101,10 +101,8 @@ impl<S> OpenNode<S> {
         let directory = OwnDirectory::acquire(&environment.directory)?;
         let (opened, upkeep) = open_storage(&directory, &config, &environment, open)?;
         let barrier = Barrier::new(config.place(), opened.logs.clone());
-        Ok((
-            Self { config, environment, barrier, upkeep, opened: Arc::new(opened), directory },
-            sockets,
-        ))
+        let opened = Arc::new(opened);
+        Ok((Self { config, environment, barrier, upkeep, opened, directory }, sockets))
     }
 
     /// Asks the peers whether the directory was rolled back. Returns `true` if it was, and they can
@@ -132,7 +130,8 @@ impl<S> OpenNode<S> {
         }
 
         let barrier = Barrier::new(config.place(), opened.logs.clone());
-        Ok(Self { config, environment, barrier, upkeep, opened: Arc::new(opened), directory })
+        let opened = Arc::new(opened);
+        Ok(Self { config, environment, barrier, upkeep, opened, directory })
     }
 
     /// Builds the core from the records in the log. Blocks on disk I/O.

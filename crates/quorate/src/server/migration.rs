@@ -24,8 +24,8 @@ impl Shared {
             members = part.hosts();
         }
 
-        // A host of 0.1 has taken its identity from its main part, and has not always saved it. In
-        // a later release, a part has another identity than its host.
+        // In release 0.1, a host used the identity of its main part, and did not always save it.
+        // Since then, hosts and parts have separate identities.
         let is_of_release_0_1 = part.0.is_standalone || context.catalog.lock().is_version_1;
         let mut stored_identity = None;
         if let Some(Roster { identity, members: of_part }) = roster {
