@@ -61,7 +61,7 @@ impl Node {
     }
 }
 
-fn run_config(run_id: u64) -> RunConfig {
+pub(crate) fn run_config(run_id: u64) -> RunConfig {
     let on_rollback = OnRollback::Refuse;
     RunConfig {
         on_rollback,

@@ -46,3 +46,4 @@ mod tail;
 mod tail_model;
 mod threads;
 mod tool;
+mod upkeep;
