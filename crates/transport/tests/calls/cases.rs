@@ -249,15 +249,23 @@ pub(super) async fn no_call_fails_while_a_server_is_replaced<R: Runtime>(place: 
     let address = server.address();
     let client = place.client(address);
     let is_done = AtomicBool::new(false);
+    // Another thread may dial while no server has the port. In virtual time, there is no such gap.
+    let had_gap = AtomicBool::new(false);
     let keep_calling = || async {
         while !is_done.load(Ordering::Relaxed) {
-            answers(&client).await;
+            match client.call("tea", PATIENCE).await {
+                Err(NotSent(Cause::Unreachable(error))) if had_gap.load(Ordering::Relaxed) => {
+                    assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
+                }
+                outcome => assert_eq!(outcome.expect("a server runs").body, "tea"),
+            }
         }
     };
     let replace = async {
         for _ in 0..5 {
             place.eventually("the server answers", || 10 < server.stats().responses).await;
             let mut closing = pin!(server.close(PATIENCE).fuse());
+            let freed_at = place.runtime.now();
             // The first poll frees the port.
             (&mut closing).now_or_never();
             let next = Server::with_config(
@@ -267,6 +275,7 @@ pub(super) async fn no_call_fails_while_a_server_is_replaced<R: Runtime>(place: 
                 place.config.clone(),
             );
             server = next.expect("the port is free");
+            had_gap.fetch_or(place.runtime.now() > freed_at, Ordering::Relaxed);
             if !closing.is_terminated() {
                 closing.await;
             }
