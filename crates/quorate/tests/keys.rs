@@ -47,12 +47,14 @@ fn once<S: StateMachine>(
 }
 
 #[test]
-fn any_text_is_a_key_and_another_command_is_a_mismatch() {
+fn any_text_but_the_empty_one_is_a_key_and_another_command_is_a_mismatch() {
     simulate(async |_, [first, second]| {
         let start = |host| Node::<Words>::on(host, "words");
         let (first, second) =
             futures::try_join!(start(&first), start(&second)).expect("they start");
-        let keys = [String::new(), "a".into(), "a\0".into(), "\u{e4}".into(), "x".repeat(2 << 20)];
+        assert_eq!(first.write_once("", "pay".to_owned()).await, Err(WriteError::EmptyKey));
+
+        let keys = ["\0".into(), "a".into(), "a\0".into(), "\u{e4}".into(), "x".repeat(2 << 20)];
         for (count, key) in (1..).zip(&keys) {
             assert_eq!(first.write_once(key, "pay".to_owned()).await, Ok(count));
             assert_eq!(second.write_once(key, "pay".to_owned()).await, Ok(count));

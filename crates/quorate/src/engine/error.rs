@@ -44,6 +44,9 @@ pub enum WriteError {
         /// their bytes or their waiting time have reached a limit first.
         limit: usize,
     },
+    /// The idempotency key is an empty text, such as that of a missing header. Nothing was written.
+    #[error("the idempotency key is empty: give each request a key of its own")]
+    EmptyKey,
     /// The idempotency key was used for another command. This one was not written.
     #[error("the idempotency key was used for another command")]
     Mismatch,
@@ -389,6 +392,7 @@ impl Certainty for WriteError {
             Self::TooLarge { .. }
             | Self::TooDeep { .. }
             | Self::Unreadable
+            | Self::EmptyKey
             | Self::Mismatch
             | Self::NotUpgraded { .. }
             | Self::NoMajority { .. }

@@ -190,6 +190,7 @@ impl From<WriteError> for ClientError {
             WriteError::Unknown => Self::Unknown,
             WriteError::Unreadable
             | WriteError::TooDeep { .. }
+            | WriteError::EmptyKey
             | WriteError::Mismatch
             | WriteError::Members(_)
             | WriteError::Address { .. }

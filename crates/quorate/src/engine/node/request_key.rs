@@ -6,7 +6,8 @@ use sha2::{Digest as _, Sha256};
 use crate::codec;
 use crate::engine::protocol::keys::Claim;
 
-/// The idempotency key of [`Node::write_once`](crate::Node::write_once). Any text converts to one.
+/// The idempotency key of [`Node::write_once`](crate::Node::write_once). Any text converts to one,
+/// but a write refuses the empty text.
 ///
 /// A client with one open request at a time can number its requests instead. It then takes the room
 /// of a single key, because each request replaces the one before.
@@ -30,6 +31,10 @@ pub struct RequestKey {
 }
 
 impl RequestKey {
+    /// All callers that have forgotten their key would share this one.
+    pub(crate) const OF_EMPTY_TEXT: Self =
+        Self { client: 0xe3b0_c442_98fc_1c14_9afb_f4c8_996f_b924, number: 0 };
+
     /// Returns the use of this key for `command`.
     pub(crate) fn claim(self, command: &impl Serialize) -> Claim {
         let Self { client, number } = self;

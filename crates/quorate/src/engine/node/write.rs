@@ -72,6 +72,7 @@ impl<S: Machine> Node<S> {
     /// - [`Mismatch`](WriteError::Mismatch) if the key was used for another command. A repeat must
     ///   therefore not have a new time or random number. The order within sets and maps, the names
     ///   of types, and fields of structs that are empty make no difference.
+    /// - [`EmptyKey`](WriteError::EmptyKey) for an empty text.
     /// - [`TooManyKeys`](WriteError::TooManyKeys) if the key is new, and the table is full.
     /// - [`Unknown`](WriteError::Unknown) also if a client that numbers its requests has written a
     ///   later one, or if the first answer does not round-trip.
@@ -170,6 +171,10 @@ impl<S: Machine> Node<S> {
     }
 
     fn encode_keyed(&self, key: RequestKey, command: S::Command) -> Result<Content, WriteError> {
+        if key == RequestKey::OF_EMPTY_TEXT {
+            return Err(WriteError::EmptyKey);
+        }
+
         // Each attempt gets other random ids, so the fingerprint must not include them.
         let claim = key.claim(&command);
         Ok(Content::Keyed(claim, self.encode(command)?))
