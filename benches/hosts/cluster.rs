@@ -67,10 +67,8 @@ impl Cluster {
 }
 
 fn settings(setup: Setup, node: u64, ports: &Ports, certs: Option<&Path>) -> Outcome<String> {
-    let mut text = format!("node = {node}\ndata = 'data'\n");
-    if setup != Setup::Alone {
-        text += &format!("bootstrap = true\ntrusts_network = {}\n", certs.is_none());
-    }
+    let trusts_network = certs.is_none();
+    let mut text = format!("node = {node}\ndata = 'data'\ntrusts_network = {trusts_network}\n");
 
     text += "[peers]\n";
     for (peer, address) in (1..).zip(ports.addresses()) {

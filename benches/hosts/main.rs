@@ -1,4 +1,4 @@
-//! Measures the cost of a host against `Node::start`, with three processes for each row.
+//! Measures what idle parts and tunnels cost a `Node`, with three processes for each row.
 //! `README.md` has the method.
 
 #![expect(clippy::print_stdout, reason = "the program prints its results")]
@@ -15,7 +15,7 @@ use clap::{Parser, ValueEnum};
 
 use crate::cluster::Cluster;
 
-/// Measures the cost of a host against `Node::start`.
+/// Measures what idle parts and tunnels cost a `Node`.
 #[derive(Parser)]
 struct Options {
     /// How often each row is measured.
@@ -90,8 +90,8 @@ fn spread(mut samples: Vec<f64>, decimals: usize) -> String {
 
 /// The first row is the base of the ratios.
 const ROWS: [(Setup, &str); 5] = [
-    (Setup::Alone, "`Node::start`"),
-    (Setup::Part, "as a part, beside three idle parts"),
+    (Setup::Alone, "as the only part"),
+    (Setup::Part, "beside three idle parts"),
     (Setup::Axum, "through axum"),
     (Setup::AxumWithNagle, "through axum, without `TCP_NODELAY`"),
     (Setup::Tonic, "through tonic"),

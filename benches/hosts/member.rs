@@ -7,9 +7,10 @@ use axum::serve::ListenerExt as _;
 use quorate::consensus::Register;
 use quorate::coordination::{ConsistentCore, WorkQueue};
 use quorate::crdt::Replicated;
+use quorate::host::Founding;
 use quorate::replication::{Replica, Store};
 use quorate::transactions::{Participant, Resource};
-use quorate::{Bytes, Config, Host, HostConfig, Node, NodeId, StateMachine};
+use quorate::{Bytes, Config, Host, Node, NodeId, StateMachine};
 use quorate_membership::Cluster;
 use quorate_transactions::saga::{self, Definition, Sagas};
 use serde::{Deserialize, Serialize};
@@ -66,12 +67,8 @@ pub(crate) async fn run(setup: Setup) -> Outcome {
 }
 
 async fn start(setup: Setup) -> Outcome<(NodeId, Node<Total>)> {
-    if setup == Setup::Alone {
-        let config = Config::from_file("node.toml")?;
-        return Ok((config.node, Node::start(config).await?));
-    }
-
-    let config = HostConfig::from_file("node.toml")?;
+    let mut config = Config::from_file("node.toml")?;
+    config.founding = Founding::OnLoopback;
     let host = Host::start(config.clone()).await?;
     // Only a URL has this piece.
     if let Some(address) = config.peers[&config.node].split('/').nth(2) {
@@ -79,7 +76,9 @@ async fn start(setup: Setup) -> Outcome<(NodeId, Node<Total>)> {
     }
 
     let node = Node::on(&host, "total").await?;
-    open_idle_parts(&host, setup).await?;
+    if setup != Setup::Alone {
+        open_idle_parts(&host, setup).await?;
+    }
     while !host.status().await.parts.iter().all(|part| part.is_ready) {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -36,7 +36,9 @@ async fn main() -> Outcome {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["node", settings] => {
-            let node = Node::<Pairs>::start(Config::from_file(settings)?).await?;
+            let mut config = Config::from_file(settings)?;
+            config.founding = quorate::host::Founding::OnLoopback;
+            let node = Node::<Pairs>::start(config).await?;
             Ok(node.stopped().await?)
         }
         ["load", clients, writes, settings] => {

@@ -1,7 +1,6 @@
 //! Runs the processes of `mini-kafka` on the loopback interface.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_harness::{Nodes, free_port, wait};
@@ -9,7 +8,6 @@ use serde_json::{Value, json};
 
 use super::client::Client;
 use super::programs::Programs;
-use crate::files;
 use crate::http::elements;
 use crate::process::{self, COMMAND_SECONDS, Process};
 use crate::report::{ensure, ensure_equal};
@@ -152,17 +150,8 @@ impl<'a> Cluster<'a> {
     }
 
     /// Returns the error output of all brokers so far.
-    pub(super) fn logs(&self) -> Result<String, String> {
-        let mut logs = String::new();
-        for entry in fs::read_dir(self.directory).map_err(files::error_at(self.directory))? {
-            let path = entry.map_err(files::error_at(self.directory))?.path();
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            let is_broker = self.brokers.keys().any(|id| name.starts_with(&format!("n{id}-")));
-            if is_broker && path.extension().is_some_and(|it| it == "err") {
-                logs += &files::read(&path)?;
-            }
-        }
-        Ok(logs)
+    pub(super) fn logs(&self) -> String {
+        self.brokers.keys().map(|id| self.processes.log(*id)).collect()
     }
 
     /// Returns the partitions of `topic` as the broker `asked` reports them, in the JSON of `kcat`.

@@ -34,11 +34,11 @@ pub(super) fn newer_protocol(cluster: &mut Cluster<'_>, report: &mut Report) -> 
     let sent = messages::numbered(0..1);
     Client::Kcat.produce(cluster, NAME, IDEMPOTENT, &sent)?;
     Client::Confluent.consume(cluster, NAME)?.wait_for(&sent[0])?;
-    let is_quiet = !cluster.logs()?.contains(remedy);
+    let is_quiet = !cluster.logs().contains(remedy);
     report.case("a classic member causes no advice", ensure(is_quiet, "a broker has logged it"));
 
     let _member = Client::Confluent.start(cluster, &format!("consume {NAME} newer consumer"))?;
-    let logged = wait::until(COMMAND_SECONDS, || ensure_contains(&cluster.logs()?, remedy));
+    let logged = wait::until(COMMAND_SECONDS, || ensure_contains(&cluster.logs(), remedy));
     report.case(&format!("for group.protocol=consumer, a broker logs {remedy}"), logged);
     Ok(())
 }
