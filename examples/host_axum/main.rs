@@ -17,7 +17,7 @@ use axum::serve::ListenerExt as _;
 use quorate::crdt::{OrSet, Replicated};
 use quorate::membership::Cluster;
 use quorate::transactions::Participant;
-use quorate::{Host, HostConfig, Node, NodeId};
+use quorate::{Config, Host, Node, NodeId};
 use tokio::net::TcpListener;
 
 use crate::state::{Account, Poll};
@@ -41,7 +41,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind(address).await?.tap_io(|socket| _ = socket.set_nodelay(true));
 
     // book: start
-    let host = Host::start(HostConfig::from_file(settings)?).await?;
+    let host = Host::start(Config::from_file(settings)?).await?;
     let shop = Shop {
         poll: Node::on(&host, "poll").await?,
         carts: Replicated::on(&host, "carts").await?,

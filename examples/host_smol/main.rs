@@ -15,7 +15,7 @@ use std::error::Error;
 use std::path::Path;
 
 use quorate::crdt::{OrSet, Replicated, Value};
-use quorate::{Bytes, Host, HostConfig, Node, NodeId, StateMachine};
+use quorate::{Bytes, Config, Host, Node, NodeId, StateMachine};
 use quorate_core::File;
 use quorate_sim::kit;
 use quorate_transport::Smol;
@@ -49,7 +49,7 @@ type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 impl Service {
     async fn start(root: &Path, node: NodeId, udp: &Udp) -> Outcome<Self> {
         let data = root.join(node.to_string());
-        let config = HostConfig::new(node, &data, udp.peers.clone());
+        let config = Config::new(node, &data, udp.peers.clone());
 
         // book: start
         let host = Host::builder(config)

@@ -6,7 +6,7 @@
 use std::env;
 use std::time::UNIX_EPOCH;
 
-use quorate::{Host, HostConfig, NodeId};
+use quorate::{Config, Host, NodeId};
 use quorate_object_store::Bucket;
 use quorate_transactions::workflow::{Failed, Functions, Saga, Step, StepError, Workflows, days};
 
@@ -45,7 +45,7 @@ async fn lead(
 
     // The host creates no directory: the path only names it in messages. A service would set
     // `Founding::ByInit`, so that it waits under a wrong prefix instead of starting empty.
-    let config = HostConfig::new(NodeId(1), "trips", [(NodeId(1), "127.0.0.1:0")]);
+    let config = Config::new(NodeId(1), "trips", [(NodeId(1), "127.0.0.1:0")]);
     let storages = bucket.storages("trips", lock.token());
     let host = Host::builder(config).storage(storages).start().await?;
     let sagas = Workflows::on(&host, "sagas", Functions::new().with("trip", trip)).await?;

@@ -1,11 +1,13 @@
 //! Prints the result of a command, and the progress of long ones.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use quorate::NodeId;
 use serde_json::{Value, json};
 
 use crate::secrets;
@@ -102,3 +104,18 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> String {
 }
 
 const TICK: Duration = Duration::from_millis(200);
+
+/// Returns each problem once, after all the nodes that have it.
+pub(crate) fn group(problems: impl IntoIterator<Item = (NodeId, String)>) -> Vec<String> {
+    let mut nodes: BTreeMap<String, BTreeSet<NodeId>> = BTreeMap::new();
+    for (node, problem) in problems {
+        nodes.entry(problem).or_default().insert(node);
+    }
+
+    let mut lines = Vec::new();
+    for (problem, nodes) in nodes {
+        let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+        lines.push(format!("{}: {problem}", names.join(", ")));
+    }
+    lines
+}

@@ -1,6 +1,6 @@
 //! The status of a part with Raft: the answers of all its nodes in one table.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use bytesize::ByteSize;
@@ -11,7 +11,7 @@ use quorate::{
 };
 use serde_json::{Value, json};
 
-use crate::report::{Outcome, Report, table};
+use crate::report::{Outcome, Report, group, table};
 
 /// A client for each address, so that every node answers for itself.
 pub(crate) struct Nodes(Vec<(String, Client<()>)>);
@@ -196,11 +196,11 @@ impl Overview {
 
     /// Returns each problem once, after the nodes that name it.
     fn problems(&self) -> Vec<String> {
-        let mut reporters: BTreeMap<String, BTreeSet<NodeId>> = BTreeMap::new();
+        let mut problems = Vec::new();
         for status in self.statuses() {
             let of_peers = status.peer_problems.iter().filter(|it| !self.is_due_to_full_disk(it));
             for problem in of_peers.map(ToString::to_string).chain(own_problems(status)) {
-                reporters.entry(problem).or_default().insert(status.raft.id);
+                problems.push((status.raft.id, problem));
             }
         }
         let mut lines = Vec::new();
@@ -210,10 +210,7 @@ impl Overview {
                 lines.extend(identity.map(|text| format!("{}: {text}", status.raft.id)));
             }
         }
-        for (problem, nodes) in reporters {
-            let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
-            lines.push(format!("{}: {problem}", nodes.join(", ")));
-        }
+        lines.extend(group(problems));
         lines.extend(self.0.iter().filter_map(Answer::error));
         lines
     }

@@ -1,7 +1,7 @@
 //! A log as a `Storage`.
 
 use futures::executor::block_on;
-use quorate::{Host, HostConfig};
+use quorate::{Config, Host};
 use quorate_core::{NodeId, Storage as _, StorageError, WriteId};
 use quorate_object_store::{Bucket, Bytes};
 use quorate_sim::kit;
@@ -65,7 +65,7 @@ async fn a_saga_moves_to_another_machine_without_a_disk() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("unused");
     let start = async |machine| {
-        let config = HostConfig::new(NodeId(1), &data, [(NodeId(1), "127.0.0.1:0")]);
+        let config = Config::new(NodeId(1), &data, [(NodeId(1), "127.0.0.1:0")]);
         let host =
             Host::builder(config).storage(bucket.storages("shop", TOKEN)).start().await.unwrap();
         let functions = Functions::with_state(machine).with("trip", trip);

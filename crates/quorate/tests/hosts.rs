@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::{Either, join_all, select};
 use parking_lot::Mutex;
-use quorate::{Host, HostConfig, NodeId};
+use quorate::{Config, Host, NodeId};
 use quorate_core::Timer as _;
 use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 
@@ -64,7 +64,7 @@ impl World {
 
     async fn start(&self, id: NodeId) -> Host {
         let peers = self.ids.iter().map(|peer| (*peer, format!("10.0.0.{}:7100", peer.0)));
-        let config = HostConfig::new(id, "data", peers);
+        let config = Config::new(id, "data", peers);
 
         let disks = Arc::clone(&self.disks);
         let open = move |part: &str| Ok(disks.lock().entry((id, part.into())).or_default().clone());

@@ -1,11 +1,11 @@
 //! A node on real hosts. The tests of `quorate-shards` have the cases that all kinds share.
 
 use futures::future::join_all;
-use quorate::{Client, ClientConfig, Config, ConfigError, Host, HostConfig, Node, NodeId};
+use quorate::{Client, ClientConfig, Config, ConfigError, Host, Node, NodeId};
 
 use crate::site::{Site, Words, until_voter, with_majority};
 
-pub(crate) fn host_config(site: &Site, id: u64, hosts: &[u64]) -> HostConfig {
+pub(crate) fn host_config(site: &Site, id: u64, hosts: &[u64]) -> Config {
     let peers = hosts.iter().map(|id| (NodeId(*id), site.address(id + 3)));
     Config::new(NodeId(id), site.path(format!("host-{id}")), peers)
 }
@@ -91,7 +91,7 @@ async fn a_part_reads_its_table_and_reports_to_its_host() {
     let settings = "node = 1\ndata = 'data'\n[peers]\n1 = '127.0.0.1:0'\n\
                     [parts.words]\nmax_command_bytes = 20\n[parts.typo]\nmax_request = 1\n";
     std::fs::write(site.path("host.toml"), settings).unwrap();
-    let host = Host::start(HostConfig::from_file(site.path("host.toml")).unwrap()).await.unwrap();
+    let host = Host::start(Config::from_file(site.path("host.toml")).unwrap()).await.unwrap();
     host.init().await.unwrap();
 
     let error = Node::<Words>::on(&host, "typo").await.unwrap_err().to_string();

@@ -1,10 +1,10 @@
-//! A cluster that release 0.1.0 has founded, and nodes that still run release 0.1.
+//! A cluster that release 0.1.0 has founded, and the messages of that release.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::quorate_core::{Protocol as _, Wire};
-use quorate::simulated::{Options, RemoteClient};
+use quorate::quorate_core::{DecodeError, Wire as _};
+use quorate::simulated::{Message, Options, RemoteClient};
 use quorate::{ClientError, NodeId, Reason};
 
 use crate::conformance::read;
@@ -62,30 +62,14 @@ fn a_majority_takes_remote_writes_and_new_members() {
 }
 
 #[test]
-fn a_node_of_release_0_1_is_ignored_and_named_with_the_upgrade_step() {
-    let mut cluster = upgraded_cluster();
-    cluster.nodes.remove(&NodeId(3));
-    cluster.run();
-    let (relay, _) = cluster.nodes.get_mut(&NodeId(1)).expect("it runs");
-    let identity = relay.status().identity.expect("it is a member").0.to_le_bytes();
-
+fn no_message_of_release_0_1_is_taken_for_one_of_today() {
     // A probe, and the order of Raft to begin an election in term 9.
     let bodies: [&[u8]; 2] = [b"\x81\x04\0\0\0\0\0\0\0", b"\x01\x01\x0b\0\0\x09\0\0\0\0\0\0\0"];
-    let term = relay.status().raft.term;
     for body in bodies {
-        let mut frame = Bytes::from([&identity[..], body].concat());
-        relay.handle_message(
-            cluster.now,
-            NodeId(3),
-            Wire::decode(&mut frame).expect("it is known"),
-        );
+        let mut frame = Bytes::from([&7_u64.to_le_bytes(), body].concat());
+        let decoded = Message::decode(&mut frame);
+        assert!(matches!(decoded, Err(DecodeError::UnknownKind { .. })), "{decoded:?}");
     }
-
-    let status = relay.status();
-    assert_eq!((status.raft.term, status.bad_frames), (term, 2));
-    let problem = status.peer_problems.iter().find(|it| it.reason == Reason::OldVersion);
-    let problem = problem.expect("the status names the node").to_string();
-    assert!(problem.contains("n3") && problem.contains("stop all nodes"), "{problem}");
 }
 
 /// Returns a cluster at the moment in which node 2 has become a member. Node 1 has run for longer

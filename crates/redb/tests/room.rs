@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use futures::channel::mpsc;
 use futures::{AsyncWrite, StreamExt as _};
 use quorate::store::{Change, Store as _};
-use quorate::{Client, ClientConfig, Host, HostConfig, NodeId, OnDisk};
+use quorate::{Client, ClientConfig, Config, Host, NodeId, OnDisk};
 use quorate_harness::wait_async::until;
 use quorate_redb::Redb;
 use quorate_sim::Disk;
@@ -58,7 +58,7 @@ async fn an_idle_backup_ends_once_the_store_has_grown() {
 #[ignore = "campaign"]
 async fn an_idle_backup_of_a_host_ends_once_the_store_has_grown() {
     let site = Site::new();
-    let config = HostConfig::new(NodeId(1), site.path(1), [(NodeId(1), site.address(1))]);
+    let config = Config::new(NodeId(1), site.path(1), [(NodeId(1), site.address(1))]);
     let host = Host::start(config).await.unwrap();
     let node = ListNode::on_disk(&host, "list", Redb::new()).await.unwrap();
     for _ in 0..4 {

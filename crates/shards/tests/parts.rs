@@ -13,9 +13,7 @@ use std::sync::Barrier;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
-use quorate::{
-    ClientConfig, Config, Host, HostConfig, Node, NodeId, StartError, StateMachine, verify_backup,
-};
+use quorate::{ClientConfig, Config, Host, Node, NodeId, StartError, StateMachine, verify_backup};
 use quorate_harness::Ports;
 use quorate_redb::Redb;
 use quorate_shards::{Layout, Shards};
@@ -203,9 +201,9 @@ async fn start_host(id: u64, directory: &TempDir, ports: &Ports) -> Host {
     Host::start(host_config(id, directory, ports)).await.unwrap()
 }
 
-fn host_config(id: u64, directory: &TempDir, ports: &Ports) -> HostConfig {
+fn host_config(id: u64, directory: &TempDir, ports: &Ports) -> Config {
     let peers = (1..).map(NodeId).zip(ports.addresses());
-    HostConfig::new(NodeId(id), directory.path().join(id.to_string()), peers)
+    Config::new(NodeId(id), directory.path().join(id.to_string()), peers)
 }
 
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, future};
 
 use quorate::crdt::Replicated;
-use quorate::{Config, Host, HostConfig, Node, StopError, Tuning};
+use quorate::{Config, Host, Node, StopError, Tuning};
 use quorate_redb::Redb;
 use quorate_shards::{Layout, Shards};
 
@@ -46,7 +46,7 @@ pub(crate) async fn run(target: Target, settings: &Path) -> Outcome<()> {
 /// removed host never returns, because its operator must stop it.
 async fn run_host(settings: &Path) -> Outcome<Result<(), StopError>> {
     let address = fs::read_to_string(settings.with_extension(TALLY_EXTENSION))?.parse()?;
-    let host = Host::start(HostConfig::from_file(settings)?).await?;
+    let host = Host::start(Config::from_file(settings)?).await?;
 
     // Clients may call a part while the next one replays its log.
     let node = Node::on_with(&host, NODE_PART, tune_node).await?;

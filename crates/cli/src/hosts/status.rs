@@ -1,6 +1,6 @@
 //! The commands that read the status of each part at each host.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 use quorate::host::{HostStatus, PartStatus};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::Hosts;
 use crate::can_stop;
-use crate::report::{Outcome, Report, table};
+use crate::report::{Outcome, Report, group, table};
 
 /// The status of each host, or the reason why it has given none.
 struct Overview(BTreeMap<NodeId, Result<HostStatus, String>>);
@@ -182,21 +182,6 @@ impl Overview {
         parts.sort_by_key(|(_, part)| &part.name);
         parts
     }
-}
-
-/// Returns each problem once, after all the nodes that have it.
-fn group(problems: impl IntoIterator<Item = (NodeId, String)>) -> Vec<String> {
-    let mut nodes: BTreeMap<String, BTreeSet<NodeId>> = BTreeMap::new();
-    for (node, problem) in problems {
-        nodes.entry(problem).or_default().insert(node);
-    }
-
-    let mut lines = Vec::new();
-    for (problem, nodes) in nodes {
-        let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
-        lines.push(format!("{}: {problem}", names.join(", ")));
-    }
-    lines
 }
 
 fn row_of(node: NodeId, part: &PartStatus) -> [String; 5] {

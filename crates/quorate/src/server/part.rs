@@ -84,11 +84,6 @@ impl Part {
         self.0.host.config.node
     }
 
-    #[must_use]
-    pub fn cluster(&self) -> &str {
-        &self.0.host.config.cluster
-    }
-
     /// Returns the part's settings that the host has not consumed. Take the handle's keys, and then
     /// call `check_rest` to reject unknown ones.
     #[must_use]

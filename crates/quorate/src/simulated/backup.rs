@@ -56,7 +56,7 @@ impl<S: Machine> Application<S> {
     }
 }
 
-/// Returns the records that `force_restore` writes. The new identity is drawn from `random`.
+/// Returns the records of a restored node. The new identity is drawn from `random`.
 ///
 /// # Errors
 ///

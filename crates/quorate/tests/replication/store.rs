@@ -57,10 +57,11 @@ async fn a_new_replica_names_the_peers_for_which_it_waits() {
         settings.max_requests = 1;
     });
     let store = store.await.unwrap();
+    // This also waits for the founding, which would wake the puts in any order.
+    assert_eq!(store.scan(None, 1).await, Err(Refused::Refilling.into()));
     // One timeout after the other would take 200 s.
     let outcomes = ends(join_all((0..1000).map(|_| store.put("k", "v", One)))).await;
     assert_eq!(outcomes[0], Err(Refused::Refilling.into()));
-    assert_eq!(store.scan(None, 1).await, Err(Refused::Refilling.into()));
     assert!(store.status().await.unwrap().to_string().starts_with("refilling, waits for n2"));
     drop(store);
     let with_other_peers = Store::start(node_config(&site, 1, &[1])).await.unwrap();

@@ -21,7 +21,7 @@ use quorate::crdt::{Replicated, Value};
 use quorate::host::HostBuilder;
 use quorate::replication::{Index, Replica, Store};
 use quorate::transactions::{Participant, Resource};
-use quorate::{Bytes, Certainty as _, Host, HostConfig, NodeId};
+use quorate::{Bytes, Certainty as _, Config, Host, NodeId};
 use quorate_crdt::OrSet;
 use quorate_membership::Cluster;
 use quorate_replication::Copies;
@@ -78,7 +78,7 @@ impl Service {
         world.time.run(Self::on(world.start_with(builder)).boxed())
     }
 
-    fn start(world: &World, config: HostConfig) -> Self {
+    fn start(world: &World, config: Config) -> Self {
         Self::build(world, world.builder(config))
     }
 

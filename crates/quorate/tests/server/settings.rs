@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate::{Host, HostConfig, NodeId};
+use quorate::{Config, Host, NodeId};
 
 use crate::server::notes::open;
 
@@ -14,7 +14,7 @@ async fn a_part_has_its_table_and_each_mistake_names_its_line() {
     let path = directory.path().join("node.toml");
     let read = |rest: &str| {
         fs::write(&path, format!("{HEAD}{rest}")).unwrap();
-        HostConfig::from_file(&path)
+        Config::from_file(&path)
     };
 
     let mistakes = [

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use quorate::host::{AdminError, MemberChange, Operable, PartStatus, StartError, verify_backup};
 use quorate::internal::{AdminClient, Security, Selection, check_address};
-use quorate::{CustomPart, Host, HostConfig, NodeId};
+use quorate::{Config, CustomPart, Host, NodeId};
 use quorate_harness::Site;
 use quorate_harness::wait_async::until;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -21,7 +21,7 @@ fn url(site: &Site, scheme: &str, id: u64) -> String {
     format!("{scheme}://{}{path}", site.address(id))
 }
 
-fn config(site: &Site, scheme: &str, id: u64) -> HostConfig {
+fn config(site: &Site, scheme: &str, id: u64) -> Config {
     let mut config = node_config(site, id, &[]);
     config.peers = [1, 2].map(|peer| (NodeId(peer), url(site, scheme, peer))).into();
     config

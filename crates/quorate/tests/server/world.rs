@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::host::{HostBuilder, PartStatus, StartError};
-use quorate::{Host, HostConfig, NodeId};
+use quorate::{Config, Host, NodeId};
 use quorate_core::{Runtime as _, Timer as _};
 use quorate_sim::{Disk, Knobs, Network, VirtualTime, VirtualTimer};
 
@@ -32,12 +32,12 @@ impl World {
         Self { time, network, disks: Arc::default(), is_founded: Arc::default() }
     }
 
-    pub(crate) fn builder(&self, config: HostConfig) -> HostBuilder {
+    pub(crate) fn builder(&self, config: Config) -> HostBuilder {
         self.builder_on(config.node.0, config)
     }
 
     /// Like `builder`, with the address and the disks of `machine`.
-    pub(crate) fn builder_on(&self, machine: u64, config: HostConfig) -> HostBuilder {
+    pub(crate) fn builder_on(&self, machine: u64, config: Config) -> HostBuilder {
         let node = NodeId(machine);
         let disks = Arc::clone(&self.disks);
         let open =
@@ -45,7 +45,7 @@ impl World {
         Host::builder(config).runtime(self.network.runtime(node)).disks(open)
     }
 
-    pub(crate) fn start(&self, config: HostConfig) -> Host {
+    pub(crate) fn start(&self, config: Config) -> Host {
         self.start_with(self.builder(config))
     }
 
@@ -60,7 +60,7 @@ impl World {
     }
 
     /// Starts a host with the part `notes`.
-    pub(crate) fn start_notes(&self, config: HostConfig) -> (Host, Node) {
+    pub(crate) fn start_notes(&self, config: Config) -> (Host, Node) {
         let host = self.start(config);
         let notes = self.open(&host, "notes").unwrap();
         (host, notes)
@@ -127,11 +127,11 @@ impl Operator {
     }
 }
 
-pub(crate) fn config_among(id: u64, hosts: &[u64]) -> HostConfig {
+pub(crate) fn config_among(id: u64, hosts: &[u64]) -> Config {
     let peers = hosts.iter().map(|host| (NodeId(*host), format!("10.0.0.{host}:7100")));
-    HostConfig::new(NodeId(id), "data", peers)
+    Config::new(NodeId(id), "data", peers)
 }
 
-pub(crate) fn config(id: u64) -> HostConfig {
+pub(crate) fn config(id: u64) -> Config {
     config_among(id, &[1, 2, 3])
 }

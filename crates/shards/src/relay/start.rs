@@ -84,10 +84,10 @@ impl Setup {
         layout.check()?;
         let node = narrow(config.node).map_err(|reason| invalid("node", reason))?;
         let founders: Result<Vec<u32>, _> = config.founders.iter().copied().map(narrow).collect();
-        let founders = founders.map_err(|reason| invalid("founders", reason))?;
+        let founders = founders.map_err(|reason| invalid("peers", reason))?;
 
         if founders.len() > NODES_MAX {
-            return Err(invalid("founders", format!("name at most {NODES_MAX} nodes")).into());
+            return Err(invalid("peers", format!("name at most {NODES_MAX} nodes")).into());
         }
         if config.zone.as_ref().is_some_and(|zone| zone.len() > 255) {
             return Err(invalid("zone", "use at most 255 bytes".to_owned()).into());

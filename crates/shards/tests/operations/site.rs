@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::{FutureExt as _, LocalBoxFuture, join_all};
 use parking_lot::Mutex;
-use quorate::{ClientError, Health, Host, HostConfig, Node, NodeId, ShardCounts, Status, Tuning};
+use quorate::{ClientError, Config, Health, Host, Node, NodeId, ShardCounts, Status, Tuning};
 use quorate_core::Timer as _;
 use quorate_redb::Redb;
 use quorate_shards::{Layout, RangeStatus, Shards};
@@ -66,7 +66,7 @@ impl Site {
 
     pub(super) fn start(&mut self, node: u64, program: Program) {
         let peers = (1..=node.max(self.founders)).map(|id| (NodeId(id), address(id)));
-        let config = HostConfig::new(NodeId(node), "data", peers);
+        let config = Config::new(NodeId(node), "data", peers);
 
         let disks = Arc::clone(&self.disks);
         let disk =

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::host::{HostBuilder, PartConfig};
-use quorate::{Bytes, Host, HostConfig, NodeId};
+use quorate::{Bytes, Config, Host, NodeId};
 use quorate_core::{Runtime as _, Timer as _};
 use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 use quorate_wal::RecordStore;
@@ -57,7 +57,7 @@ impl World {
     pub(crate) fn builder(&self, id: u64) -> HostBuilder {
         // Only a further host has itself in its settings.
         let peers = (1..=id.max(self.founders)).map(|id| (NodeId(id), address(id)));
-        let mut config = HostConfig::new(NodeId(id), NO_PATH, peers);
+        let mut config = Config::new(NodeId(id), NO_PATH, peers);
         config.parts = self.parts.clone();
 
         let disks = Arc::clone(&self.disks);

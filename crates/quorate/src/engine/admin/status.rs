@@ -209,13 +209,11 @@ pub enum Reason {
         /// Its setting.
         name: Option<u64>,
     },
-    /// The peer has other [`Config::founders`](crate::Config::founders).
+    /// The peer has other first members.
     OtherFounders {
-        /// Its setting.
+        /// Its first members.
         founders: BTreeSet<NodeId>,
     },
-    /// The peer runs release 0.1, and is reached by a transport that does not refuse it.
-    OldVersion,
     /// The peer has no entries yet.
     Empty,
     /// The peer is a member of a cluster that has not called this empty node.
@@ -310,10 +308,6 @@ impl fmt::Display for Reason {
                 let names = names(founders);
                 write!(f, "has the first members [{names}]: give all of them the same `peers`")
             }
-            Self::OldVersion => f.write_str(
-                "runs release 0.1 of quorate: stop all nodes and clients, and start them with the \
-                 new release",
-            ),
             Self::Empty => f.write_str("has no entries yet"),
             Self::NotAdded { identity } => write!(
                 f,

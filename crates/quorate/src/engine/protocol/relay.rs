@@ -517,8 +517,6 @@ impl Protocol for Relay {
             // Probes are accepted from any cluster, so that the status can report a mismatch.
             Body::Probe { number } => self.handle_probe(from, number),
             Body::ProbeReply(reply) => self.handle_probe_reply(from, *reply),
-            // Only a transport without our hello lets such a message through.
-            Body::OfRelease01 => self.refuse_old_release(from),
             // A `Trial` is a compatibility check: a peer that runs another version asks whether
             // this node can read a command. That changes nothing, so even an empty node answers.
             Body::Trial { .. } | Body::TrialReply { .. } if is_foreign => {

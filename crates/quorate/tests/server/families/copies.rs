@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use quorate::crdt::{Replicated, Token, Value};
-use quorate::{Certainty as _, Host, HostConfig, NodeId};
+use quorate::{Certainty as _, Config, Host, NodeId};
 use quorate_crdt::OrSet;
 
 use crate::server::world::{World, config_among};
@@ -16,7 +16,7 @@ pub(super) struct Shop {
 }
 
 impl Shop {
-    pub(super) fn start(world: &World, config: HostConfig) -> Self {
+    pub(super) fn start(world: &World, config: Config) -> Self {
         let host = world.start(config);
         Self { carts: world.time.run(Replicated::on(&host, "carts")).unwrap(), host }
     }

@@ -1,7 +1,7 @@
 //! A host that was down while all the others were replaced.
 
 use quorate::crdt::Replicated;
-use quorate::{Host, HostConfig, NodeId};
+use quorate::{Config, Host, NodeId};
 use quorate_crdt::OrSet;
 
 use super::assert_has;
@@ -13,7 +13,7 @@ struct Machine {
 }
 
 impl Machine {
-    fn start(world: &World, config: HostConfig) -> Self {
+    fn start(world: &World, config: Config) -> Self {
         let host = world.start(config);
         let carts = world.time.run(Replicated::on(&host, "carts")).unwrap();
         Self { host, carts }

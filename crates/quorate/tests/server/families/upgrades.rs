@@ -5,7 +5,7 @@ use quorate::consensus::Register;
 use quorate::crdt::{Element, Replicated};
 use quorate::host::RequestError;
 use quorate::transactions::{Participant, Resource};
-use quorate::{Certainty as _, Host, HostConfig, NodeId};
+use quorate::{Certainty as _, Config, Host, NodeId};
 use quorate_crdt::OrSet;
 use serde::{Deserialize, Serialize};
 
@@ -51,7 +51,7 @@ fn start_with(world: &World, id: u64, table: &str) -> Host {
     let head = "node = 1\ndata = 'data'\npeers = { 1 = '127.0.0.1:1' }";
     std::fs::write(&file, format!("{head}\n[parts.part]\n{table}")).unwrap();
     let mut config = config(id);
-    config.parts = HostConfig::from_file(&file).unwrap().parts;
+    config.parts = Config::from_file(&file).unwrap().parts;
     world.start(config)
 }
 

@@ -115,12 +115,6 @@ impl Relay {
         }
     }
 
-    /// Ignores a message of a node that runs release 0.1, and names that node in the status.
-    pub(super) fn refuse_old_release(&mut self, node: NodeId) {
-        self.foreign_messages += 1;
-        self.note_contact(Contact::Refused { node, is_dialed: false, reason: Reason::OldVersion });
-    }
-
     /// Checks whether a reply with `credentials` is from a peer of this node.
     pub(super) fn admit_reply(
         &self,
@@ -213,7 +207,7 @@ impl Relay {
                 Reason::EmptyCaller if self.raft.membership().contains(*node) => {
                     *node != self.config.node && !self.is_silent(*node)
                 }
-                Reason::EmptyCaller | Reason::OldVersion => self.is_responsive(*node),
+                Reason::EmptyCaller => self.is_responsive(*node),
                 // An empty node is called by the cluster that it is about to join.
                 Reason::OtherCluster { identity } => self.is_own_cluster(identity.0),
                 _ => false,

@@ -80,8 +80,6 @@ pub(super) enum Body {
         term: Term,
         to: Option<NodeId>,
     },
-    /// Any message of release 0.1. It is only received.
-    OfRelease01,
 }
 
 /// The result of reading the command of another binary.
@@ -177,7 +175,6 @@ impl Wire for Message {
                 out.put_u64_le(term.0);
                 encode_option(to.map(|node| node.0), out);
             }
-            Body::OfRelease01 => out.put_u8(1),
         }
     }
 
@@ -209,10 +206,6 @@ impl Wire for Message {
                 term: Term(input.try_get_u64_le()?),
                 to: decode_option("target", input)?.map(NodeId),
             },
-            1 | 128..=137 => {
-                input.clear();
-                Body::OfRelease01
-            }
             found => return Err(DecodeError::UnknownKind { field: "kind", found }),
         };
         Ok(Self { cluster, body })
@@ -387,7 +380,6 @@ impl fmt::Display for Message {
             }
             Body::Transfer { term, to: Some(to) } => write!(f, "Transfer term={term} to={to}"),
             Body::Transfer { term, to: None } => write!(f, "Transfer term={term}"),
-            Body::OfRelease01 => f.write_str("a message of release 0.1"),
         }
     }
 }
