@@ -103,8 +103,6 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> String {
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-const TICK: Duration = Duration::from_millis(200);
-
 /// Returns each problem once, after all the nodes that have it.
 pub(crate) fn group(problems: impl IntoIterator<Item = (NodeId, String)>) -> Vec<String> {
     let mut nodes: BTreeMap<String, BTreeSet<NodeId>> = BTreeMap::new();
@@ -119,3 +117,5 @@ pub(crate) fn group(problems: impl IntoIterator<Item = (NodeId, String)>) -> Vec
     }
     lines
 }
+
+const TICK: Duration = Duration::from_millis(200);
