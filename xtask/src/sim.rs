@@ -127,7 +127,7 @@ struct Family {
     name: &'static str,
     package: &'static str,
     dir: &'static str,
-    /// The beginning of the names of the tests that run seeds. Empty for all tests.
+    /// The beginning of the names of the tests that run seeds. Empty for all other tests.
     filter: &'static str,
     /// The number of seeds in a full test, which takes about a minute.
     seeds: u64,
@@ -191,6 +191,12 @@ impl Family {
         // For the command that repeats a failure.
         command.env("CARGO_PKG_NAME", self.package);
         command.arg(format!("simulation::{}", self.filter));
+        // A family without a filter would repeat the others of its crate.
+        for other in FAMILIES.iter().filter(|it| it.dir == self.dir && it.filter != self.filter) {
+            if other.filter.starts_with(self.filter) {
+                command.arg("--skip").arg(format!("simulation::{}", other.filter));
+            }
+        }
         // These simulations count the lost appends of each kind.
         if self.name == "primary" {
             command.arg("--show-output");
