@@ -87,8 +87,8 @@ use self::restore::Recoveries;
 use self::survey::Surveyor;
 
 pub use self::admin::{AdminClient, AdminError, Selection};
-pub(crate) use self::backup::CHUNK_BYTES;
 pub use self::backup::{BackupInfo, Capture, is_backup, verify_backup};
+pub(crate) use self::backup::{CHUNK_BYTES, backup_of_handle};
 pub use self::budget::places_for;
 pub(crate) use self::budget::{Budget, OPEN_BYTES_MAX};
 pub use self::builder::HostBuilder;

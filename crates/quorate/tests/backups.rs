@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::time::SystemTime;
 
 use quorate::{
-    BackupError, ClientError, Node, NodeId, StartError, StateMachine, restore, verify_backup,
+    BackupError, ClientError, Host, Node, NodeId, StartError, StateMachine, restore, verify_backup,
 };
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +95,34 @@ async fn no_cut_and_no_flipped_bit_is_restored() {
         write(&node, "sugar").await;
         node.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_hosts_restores_a_node_unless_other_parts_would_be_dropped() {
+    let site = Site::new();
+    let host = Host::start(site.config_among(6, &[6])).await.expect("the port is free");
+    let main = Node::<Words>::on(&host, "main").await.expect("the directory is empty");
+    write(&main, "tea").await;
+    let mut alone = Vec::new();
+    host.backup(&mut alone).await.expect("there is a leader");
+
+    // This part follows `main` in the backup, so the whole state is read before the refusal.
+    let _other = Node::<Words>::on(&host, "other").await.expect("the directory is empty");
+    let mut both = Vec::new();
+    host.backup(&mut both).await.expect("there is a leader");
+    host.stop().await;
+
+    let config = site.config_among(1, &[1]);
+    for refused in [&both[..], &alone[..alone.len() - 1], &alone.repeat(2)[..]] {
+        assert!(verify_backup(refused).is_err());
+        assert!(matches!(restore(&config, refused), Err(BackupError::Io(_))));
+        assert!(!config.data.exists());
+    }
+
+    assert_eq!(restore(&config, &alone[..]).ok(), verify_backup(&alone[..]).ok());
+    let node = start::<Words>(config).await;
+    assert_eq!(words(&node).await, "tea");
+    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,6 +9,7 @@
 //!   pause their writes for this (see `barrier.rs`).
 
 mod format;
+mod main_state;
 mod sessions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,7 @@ use super::{Host, Operable, Shared};
 
 pub use self::format::{BackupInfo, is_backup, verify_backup};
 pub(super) use self::format::{Block, BlockReader, BlockWriter, Form, Section};
+pub(crate) use self::main_state::backup_of_handle;
 pub(super) use self::sessions::{Sessions, fetch_chunk};
 
 /// The data of a part at one host.

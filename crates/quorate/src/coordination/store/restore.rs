@@ -30,7 +30,7 @@ pub fn restore_with_leases(
     config: &crate::Config,
     source: impl Read,
 ) -> Result<BackupInfo, BackupError> {
-    crate::engine::admin::backup::restore_main(config, |node| {
+    crate::engine::admin::backup::restore_main(config, source, |node, source| {
         restore_node_with_leases(node, source)
     })
 }

@@ -182,13 +182,18 @@ impl<R: Read> BlockReader<R> {
             }
         };
 
-        // Reject trailing bytes. A script that uses `>>` instead of `>` appends each new backup to
-        // the old one, and a restore would silently use the oldest.
+        self.check_end()?;
+        let info = BackupInfo { time, parts, omissions, identity: catalog.identity };
+        Ok(Outline { info, catalog, sections })
+    }
+
+    /// Rejects trailing bytes. A script that uses `>>` instead of `>` appends each new backup to
+    /// the old one, and a restore would silently use the oldest.
+    pub(super) fn check_end(&mut self) -> Result<(), AdminError> {
         if self.source.by_ref().take(1).read_to_end(&mut Vec::new())? > 0 {
             return Err(self.corrupt());
         }
-        let info = BackupInfo { time, parts, omissions, identity: catalog.identity };
-        Ok(Outline { info, catalog, sections })
+        Ok(())
     }
 
     fn take(&mut self, count: usize) -> Result<Bytes, AdminError> {
@@ -254,7 +259,7 @@ fn decode(kind: u8, mut body: Bytes) -> Option<Block> {
     })
 }
 
-const MAGIC: &[u8] = b"QRTHBAK";
+pub(super) const MAGIC: &[u8] = b"QRTHBAK";
 const VERSION: u8 = 1;
 
 /// The limit of an admin call, and therefore of a block. It bounds what a corrupt length allocates.

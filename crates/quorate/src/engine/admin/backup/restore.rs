@@ -21,11 +21,12 @@ use crate::engine::protocol::header::{Header, Label};
 use crate::engine::protocol::identity::Identity;
 use crate::engine::protocol::requests::{Group, Key, Request};
 use crate::engine::server::directory;
+use crate::engine::server::part::Restore;
 use crate::engine::state::disk::after_marker;
 use crate::engine::state::machine::Machine;
 use crate::engine::values::encode_value;
-use crate::server::StoppedHost;
 use crate::server::config::MAIN;
+use crate::server::{StoppedHost, backup_of_handle};
 
 /// Reads all of a backup, and checks that it is whole. Needs about 1 MiB of memory. Does not check
 /// that a certain program can read the state.
@@ -43,13 +44,14 @@ use crate::server::config::MAIN;
 /// assert!(matches!(verify_backup(no_backup), Err(BackupError::NoBackup)));
 /// ```
 pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
-    let mut blocks = Blocks::open(source)?;
+    let mut blocks = Blocks::open(backup_of_handle(source).map_err(BackupError::Io)?)?;
     while blocks.next_block()?.is_some() {}
     Ok(blocks.info)
 }
 
 /// Makes the empty directory of this node a cluster of one, with the state in a backup. Then start
-/// this node, and [add](crate::Node::add) others with empty directories.
+/// this node, and [add](crate::Node::add) others with empty directories. The backup may also be
+/// from `quorate backup`, if the hosts had no other part.
 ///
 /// The cluster gets a new identity, and has none of the old members. Former clients get
 /// [`OtherCluster`](crate::ClientError::OtherCluster). The state learns of the restore by
@@ -87,16 +89,17 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 /// }
 /// ```
 pub fn restore(config: &crate::Config, source: impl Read) -> Result<BackupInfo, BackupError> {
-    restore_main(config, |node| restore_node(node, source))
+    restore_main(config, source, |node, source| restore_node(node, source))
 }
 
 /// Lets `restore` fill the part `main`, and gives its host a cluster.
 pub(crate) fn restore_main(
     config: &crate::Config,
-    restore: impl FnOnce(&NodeConfig) -> Result<BackupInfo, BackupError>,
+    source: impl Read,
+    restore: Restore,
 ) -> Result<BackupInfo, BackupError> {
     let node = NodeConfig::of_stopped_part(config, MAIN)?;
-    let info = restore(&node)?;
+    let info = restore(&node, &mut backup_of_handle(source).map_err(BackupError::Io)?)?;
 
     let established = StoppedHost::open(config).and_then(StoppedHost::establish);
     established
