@@ -42,7 +42,7 @@ pub use crate::engine::state::disk::{Buffered, Commits, Export, horizon_of, take
 pub use crate::engine::state::machine::KeyError;
 pub use crate::engine::state::program::program;
 pub use crate::engine::state::work::message_of;
-pub use crate::running::{Family, SendProtocol, TrialFrame, Trials, Verdict, listen, own_program};
+pub use crate::running::{Family, SendProtocol, TrialFrame, Trials, Verdict, listen};
 #[cfg(fuzzing)]
 pub use crate::server::fuzzing::decode_all;
 pub use crate::server::{
@@ -55,11 +55,6 @@ pub use quorate_wal::data_dir::Place;
 #[must_use]
 pub fn raft_config(config: &NodeConfig) -> raft::Config {
     config.raft()
-}
-
-#[must_use]
-pub fn max_command_bytes(config: &NodeConfig) -> usize {
-    config.allowed_command_bytes()
 }
 
 #[must_use]

@@ -43,7 +43,8 @@ pub use self::listen::listen;
 pub use self::part::Family;
 pub use self::start::SendProtocol;
 pub use self::status::Status;
-pub use self::trials::{TrialFrame, Trials, Verdict, own_program};
+pub(crate) use self::trials::own_program;
+pub use self::trials::{TrialFrame, Trials, Verdict};
 
 /// A handle to a core `P` and its application `A`, running with a log on disk and TCP. Cheap to
 /// clone.

@@ -96,6 +96,8 @@ async fn a_part_reads_its_table_and_reports_to_its_host() {
 
     let error = Node::<Words>::on(&host, "typo").await.unwrap_err().to_string();
     assert!(error.ends_with("host.toml:8: `max_request`: the key is unknown"), "{error}");
+    let error = Node::<Words>::on_with(&host, "large", |it| it.max_command_bytes = 5 << 20).await;
+    assert!(error.unwrap_err().to_string().contains("at most 4 MiB"));
     let node =
         Node::<Words>::on_with(&host, "words", |it| it.max_command_bytes = 99).await.unwrap();
     let refused = node.write("x".repeat(30)).await;

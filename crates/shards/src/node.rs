@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
-use quorate::internal::{Resources, Ticket, decode_result, max_command_bytes};
+use quorate::internal::{Resources, Ticket, decode_result};
 use quorate::{ClientError, NodeId, StopError};
 use quorate_core::Instant;
 use quorate_transport::any_runtime::AnyRuntime;
@@ -70,7 +70,7 @@ struct Caller {
 
 impl Node {
     pub(crate) fn check(&self, key: &[u8], command: Bytes) -> Result<Checked, ClientError> {
-        check_size(&command, max_command_bytes(&self.setup.config))?;
+        check_size(&command, self.setup.config.max_command_bytes)?;
         Ok(Checked::new(self.setup.layout.place(key)?, command))
     }
 
@@ -97,7 +97,7 @@ impl Node {
             // This query bypasses those of the state, so the right to read does not suffice.
             return Err(ClientError::UnknownQuery { name: read.name });
         }
-        check_size(&read.query, max_command_bytes(&self.setup.config))?;
+        check_size(&read.query, self.setup.config.max_command_bytes)?;
         check_size(read.name.as_bytes(), KEY_BYTES_MAX)?;
         self.read_placed(self.setup.layout.place(key)?, read, within).await
     }

@@ -22,10 +22,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use writer::Writer;
 
-use crate::engine::config::COMMAND_BYTES_MAX;
 use crate::engine::protocol::calls::{Answer, Mode, Operation};
 use crate::engine::state::machine::Machine;
 use crate::engine::state::query::Query;
+use crate::server::config::COMMAND_BYTES_MAX;
 use crate::{ConfigError, codec};
 
 pub use config::ClientConfig;

@@ -1,6 +1,5 @@
 //! The configuration of a node.
 
-pub(crate) mod addresses;
 mod part;
 mod security;
 #[cfg(feature = "toml")]
@@ -62,14 +61,10 @@ impl NodeConfig {
         raft.heartbeat_interval = self.heartbeat_interval;
         raft.lease_reads = self.lease_reads;
         // An entry also names its request.
-        raft.max_proposal_bytes = self.allowed_command_bytes() + 2048;
+        raft.max_proposal_bytes = self.max_command_bytes + 2048;
         // A node also has reads of its own.
         raft.max_pending_reads = self.max_requests.saturating_add(8);
         raft
-    }
-
-    pub(crate) fn allowed_command_bytes(&self) -> usize {
-        self.max_command_bytes.min(COMMAND_BYTES_MAX)
     }
 
     /// Returns the identity that version 1 of the formats gave a new cluster.
@@ -105,8 +100,6 @@ impl DerefMut for NodeConfig {
 
 /// The beginning of the warning about a part that its host keeps from its peers.
 pub(crate) const HELD: &str = "the part is held";
-
-pub(crate) const COMMAND_BYTES_MAX: usize = 4 << 20;
 
 /// The constants of the hash FNV-1a.
 const FNV_BASIS: u64 = 0xcbf2_9ce4_8422_2325;

@@ -37,7 +37,7 @@ use crate::running::gate::{NOT_ANSWERED, PeerGate};
 use crate::running::{CoreConfig, Environment, Running};
 
 pub use self::frame::{TrialFrame, Verdict};
-pub use self::program::own_program;
+pub(crate) use self::program::own_program;
 
 /// The compatibility checks that one node sends and answers.
 #[doc(hidden)]

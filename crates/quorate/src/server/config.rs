@@ -178,9 +178,7 @@ impl Config {
         if !self.peers.contains_key(&self.node) {
             return Err(invalid("peers", format!("add the address of {} itself", self.node)));
         }
-        if !(1..=REQUESTS_MAX).contains(&self.max_requests) {
-            return Err(invalid("max_requests", format!("use 1 to {REQUESTS_MAX}")));
-        }
+        self.tuning.check()?;
         let ports = [
             ("listen", &self.listen),
             ("client_address", &self.client_address),
@@ -285,6 +283,8 @@ pub(crate) const MAIN: &str = "main";
 
 /// Far more than any disk serves at once, and far below the limit of a semaphore.
 pub(crate) const REQUESTS_MAX: usize = 1 << 20;
+
+pub(crate) const COMMAND_BYTES_MAX: usize = 4 << 20;
 
 /// The protocol name and the cluster name must both fit into the handshake of a connection.
 const NAME_BYTES_MAX: usize = 64;

@@ -181,7 +181,7 @@ async fn a_directory_without_its_segments_is_not_taken_for_a_new_one() {
 #[tokio::test]
 async fn a_wrong_setting_is_named_before_anything_is_written() {
     type Edit = fn(&mut Config);
-    let cases: [(&str, Edit); 8] = [
+    let cases: [(&str, Edit); 9] = [
         ("peers", |it| it.node = NodeId(3)),
         ("peers", |it| _ = it.peers.insert(NodeId(2), "localhost".to_owned())),
         ("peers", |it| _ = it.peers.insert(NodeId(2), it.peers[&NodeId(1)].clone())),
@@ -189,6 +189,7 @@ async fn a_wrong_setting_is_named_before_anything_is_written() {
         ("cluster", |it| it.cluster = "two words".to_owned()),
         ("max_requests", |it| it.max_requests = 0),
         ("max_requests", |it| it.max_requests = usize::MAX),
+        ("max_command_bytes", |it| it.max_command_bytes = (4 << 20) + 1),
         ("data", |it| it.data.clear()),
     ];
     let site = Site::new();

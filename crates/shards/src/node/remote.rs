@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
-use quorate::internal::{ADMIN_QUERY, BackupContent, Ranges, Ticket, max_command_bytes};
+use quorate::internal::{ADMIN_QUERY, BackupContent, Ranges, Ticket};
 use quorate::{ClientError, NodeId, Status, StopError};
 use quorate_core::{Instant, Timer as _, Wire};
 
@@ -121,7 +121,7 @@ impl Ranges for Remote {
     }
 
     async fn stamp(&self) -> Result<(u64, usize), ClientError> {
-        let bytes = max_command_bytes(&self.0.setup.config);
+        let bytes = self.0.setup.config.max_command_bytes;
         Ok((self.0.inspect(|relay| relay.time()).await?, bytes))
     }
 

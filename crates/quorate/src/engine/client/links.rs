@@ -15,7 +15,6 @@ use quorate_transport::rpc::{self, Cause, RequestError};
 use super::targets::Targets;
 use super::{ClientConfig, ClientError};
 use crate::ClusterId;
-use crate::engine::config::addresses::explain_other_port;
 use crate::engine::protocol::calls::{
     Answer, BODY_BYTES_MAX, Call, Operation, REPLY_STATUS, Reply,
 };
@@ -245,7 +244,7 @@ impl Links {
 
     pub(super) fn unreachable(&self, target: usize, cause: impl ToString) -> ClientError {
         let address = self.links[target].address.clone();
-        let cause = explain_other_port(cause.to_string(), "peers");
+        let cause = cause.to_string();
         let cause = match self.security.warning() {
             Some(warning) => format!("{cause}; {warning}"),
             None => cause,

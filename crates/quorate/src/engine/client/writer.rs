@@ -16,8 +16,8 @@ use quorate_transport::any_runtime::ambient_runtime;
 use super::ClientError;
 use super::links::{Kind, Links, now};
 use super::session::{Attempt, Ended, Session, Step};
-use crate::engine::config::COMMAND_BYTES_MAX;
 use crate::engine::protocol::calls::{Answer, Operation};
+use crate::server::config::COMMAND_BYTES_MAX;
 
 /// The writes of a client and its clones.
 #[derive(Debug)]

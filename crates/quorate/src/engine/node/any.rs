@@ -121,7 +121,7 @@ impl AnyNode {
             progress: Arc::clone(&progress),
             open: Arc::default(),
             max_requests: config.max_requests,
-            max_command_bytes: config.allowed_command_bytes(),
+            max_command_bytes: config.max_command_bytes,
             command_error: Mutex::default(),
             random,
             gauges: Mutex::default(),

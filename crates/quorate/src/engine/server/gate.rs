@@ -25,7 +25,6 @@ use quorate_transport::tcp::Gate;
 use crate::ClusterId;
 use crate::engine::admin::status::Reason;
 use crate::engine::config::NodeConfig;
-use crate::engine::config::addresses::explain_other_port;
 use crate::engine::protocol::identity::{Credentials, Identity};
 use crate::engine::protocol::relay::{Contact, Rival};
 use crate::server::WeakPart;
@@ -162,7 +161,7 @@ impl Gate for IdentityGate {
         } else {
             // A held part dials no peer, so only its host knows whether that peer runs.
             let of_host = part.hold_reason().and_then(|_| part.why_unreachable(node));
-            let cause = of_host.unwrap_or_else(|| explain_other_port(cause.to_string(), "clients"));
+            let cause = of_host.unwrap_or_else(|| cause.to_string());
             Reason::Unreachable { address: address.to_owned(), cause }
         };
         self.state().report(Contact::Refused { node, is_dialed: true, reason });

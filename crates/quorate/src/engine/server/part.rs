@@ -79,6 +79,7 @@ pub(crate) async fn open_part_with(
     let kind = Kind::new(kind, Members::Managed);
     let opening = host.open_part(name, kind).await?;
     let config = NodeConfig::of_part(opening.part(), tune)?;
+    config.check()?;
 
     let part = opening.part().clone();
     let own_config = config.clone();

@@ -9,7 +9,7 @@ use quorate_transport::any_runtime::AnyRuntime;
 /// Returns a hash of the executable. The first call reads that file.
 #[doc(hidden)]
 #[must_use]
-pub fn own_program(runtime: &AnyRuntime) -> u64 {
+pub(crate) fn own_program(runtime: &AnyRuntime) -> u64 {
     static EXECUTABLE: OnceLock<u64> = OnceLock::new();
     if runtime.is_simulated() {
         return 0;

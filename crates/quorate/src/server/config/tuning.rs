@@ -3,6 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use quorate_transport::directory::StartError;
+
+use super::{COMMAND_BYTES_MAX, REQUESTS_MAX, invalid};
 use crate::ConfigError;
 use crate::server::{Reader, Value};
 
@@ -91,6 +94,16 @@ impl Tuning {
         file.set("max_range_bytes", &mut self.max_range_bytes, Value::bytes)?;
         file.set("max_range_rate", &mut self.max_range_rate, Value::count)?;
         file.set("check_interval", &mut self.check_interval, Value::duration)?;
+        Ok(())
+    }
+
+    pub(crate) fn check(&self) -> Result<(), StartError> {
+        if !(1..=REQUESTS_MAX).contains(&self.max_requests) {
+            return Err(invalid("max_requests", format!("use 1 to {REQUESTS_MAX}")));
+        }
+        if self.max_command_bytes > COMMAND_BYTES_MAX {
+            return Err(invalid("max_command_bytes", "use at most 4 MiB"));
+        }
         Ok(())
     }
 }
