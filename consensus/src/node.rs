@@ -30,8 +30,7 @@ use crate::{Membership, Term};
 ///
 /// Only the leader accepts writes, and a write that is sent twice is applied twice. The state is
 /// changed and encoded in the task of the node, so a slow command or a large state delays
-/// heartbeats. `quorate::Node::over` forwards and deduplicates writes, and gives the state a
-/// thread.
+/// heartbeats. `quorate::Node` forwards and deduplicates writes, and gives the state a thread.
 ///
 /// The transport must carry frames of a little more than 1 MiB, or a large write blocks all later
 /// ones. For smaller frames, lower `max_proposal_bytes`, `max_append_bytes` and

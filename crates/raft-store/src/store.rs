@@ -112,8 +112,8 @@ impl RaftStore {
         Ok((store, recovered))
     }
 
-    /// Like [`open`](Self::open), but also opens a directory that a `quorate::Node` owns. Use it
-    /// for `Node::over`, whose repairs make the node the owner.
+    /// Like [`open`](Self::open), but also opens a directory that a `quorate::Node` owns. The
+    /// node opens its log this way.
     ///
     /// # Errors
     ///

@@ -106,7 +106,7 @@ fn a_lost_log_and_the_directory_of_a_node_are_refused() {
     std::fs::write(path.join("NODE"), "n1\n").expect("there is room");
     assert!(matches!(RaftStore::open(path, config()), Err(OpenError::Owned { .. })));
     assert!(matches!(GroupStore::open(path, config()), Err(OpenError::Owned { .. })));
-    RaftStore::open_marked(path, config()).expect("`Node::over` opens its own directory");
+    RaftStore::open_marked(path, config()).expect("a node opens its own directory");
 
     for name in ["NODE", SEGMENT] {
         std::fs::remove_file(path.join(name)).expect("it exists");

@@ -37,8 +37,8 @@ impl Layout {
     }
 
     /// Keeps the keys in their order, for scans. The cluster begins with one range, and splits and
-    /// merges ranges by their [size](quorate::Config::max_range_bytes) and
-    /// [load](quorate::Config::max_range_rate).
+    /// merges ranges by their [size](quorate::Tuning::max_range_bytes) and
+    /// [load](quorate::Tuning::max_range_rate).
     ///
     /// Two neighbors merge if together they have at most half of the maximum size and a quarter of
     /// the maximum load. The right one must also be smaller than 8 MiB, so half-empty ranges can

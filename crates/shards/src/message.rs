@@ -26,7 +26,7 @@ pub struct Message {
     pub(crate) time: u64,
     /// The number of ranges that the sender leads.
     pub(crate) leads: u32,
-    /// The binary of the sender, as in [`quorate::Config::program`].
+    /// The binary of the sender, as in [`quorate::Tuning::program`].
     pub(crate) program: u64,
 }
 

@@ -151,9 +151,9 @@ impl<S: Machine> Shards<S> {
         decode_answer(&self.running.backend.observe_write(answer).await?)
     }
 
-    /// Begins up to [`max_requests`](Config::max_requests) writes together, so that those of one
-    /// range share their entries. Returns the result of each. The writes are not atomic, and may
-    /// be applied in any order. After the outer error, none was applied.
+    /// Begins up to [`max_requests`](quorate::Tuning::max_requests) writes together, so that those
+    /// of one range share their entries. Returns the result of each. The writes are not atomic, and
+    /// may be applied in any order. After the outer error, none was applied.
     pub async fn write_many(
         &self,
         writes: impl IntoIterator<Item = (impl AsRef<[u8]>, S::Command)>,

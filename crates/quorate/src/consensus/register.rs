@@ -37,7 +37,7 @@ use crate::server::{Config, Host};
 /// value.
 ///
 /// During a rolling upgrade, a write is refused if a connected peer with another
-/// [version](Config::program) could not read it. Peers that are down are not asked.
+/// [version](crate::Tuning::program) could not read it. Peers that are down are not asked.
 ///
 /// # Examples
 ///

@@ -31,7 +31,7 @@ use crate::{ClientConfig, ConfigError};
 /// passed. Call [`stop`](Self::stop) to end them at once.
 ///
 /// Each watch, held lock and waiting caller keeps a query open at a member. A member accepts up to
-/// [`max_requests`](crate::Config::max_requests) such queries and checks all of them after every
+/// [`max_requests`](crate::Tuning::max_requests) such queries and checks all of them after every
 /// change, so a client with thousands of locks is slow.
 ///
 /// # Examples

@@ -49,7 +49,7 @@ use crate::{Host, Node, StartError, Tuning};
 /// second, so millions of leases delay writes.
 ///
 /// A transaction may read or delete at most 128 ranges, and must fit into
-/// [`Config::max_command_bytes`]. [`Limits`](super::Limits) bounds the size of the store.
+/// [`Tuning::max_command_bytes`]. [`Limits`](super::Limits) bounds the size of the store.
 ///
 /// # After data loss
 ///
@@ -136,7 +136,7 @@ impl ConsistentCore {
     }
 
     /// Like [`on_with`](Self::on_with), but a restore of the host keeps the leases and their keys,
-    /// as [`restore_with_leases`] does.
+    /// as [`restore_with_leases`](super::restore_with_leases) does.
     ///
     /// # Errors
     ///

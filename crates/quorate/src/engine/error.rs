@@ -22,7 +22,7 @@ pub enum WriteError {
     TooLarge {
         /// The size of the encoded command.
         bytes: usize,
-        /// [`Config::max_command_bytes`](crate::Config::max_command_bytes).
+        /// [`Tuning::max_command_bytes`](crate::Tuning::max_command_bytes).
         max: usize,
     },
     /// The command is nested too deeply. Nothing was written: store its parts in a list or a map.
@@ -40,7 +40,7 @@ pub enum WriteError {
     /// or the state applies them too slowly. Nothing was written: try again later.
     #[error("{limit} requests are already open")]
     Full {
-        /// [`Config::max_requests`](crate::Config::max_requests), or the number of open writes if
+        /// [`Tuning::max_requests`](crate::Tuning::max_requests), or the number of open writes if
         /// their bytes or their waiting time have reached a limit first.
         limit: usize,
     },
@@ -130,7 +130,7 @@ pub enum ReadError {
     /// Too many requests are open at this node. Try again later.
     #[error("{limit} requests are already open")]
     Full {
-        /// [`Config::max_requests`](crate::Config::max_requests).
+        /// [`Tuning::max_requests`](crate::Tuning::max_requests).
         limit: usize,
     },
     /// This node found no leader in time. Try again later.

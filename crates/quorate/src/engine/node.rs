@@ -106,8 +106,8 @@ pub use request_key::RequestKey;
 /// [`Full`](crate::WriteError::Full) after a quarter of [`request_timeout`]. A write also ends as
 /// `Full` at once if the open ones have 256 MiB, or if [`max_requests`] are open.
 ///
-/// [`request_timeout`]: crate::Config::request_timeout
-/// [`max_requests`]: crate::Config::max_requests
+/// [`request_timeout`]: crate::Tuning::request_timeout
+/// [`max_requests`]: crate::Tuning::max_requests
 ///
 /// # Invariants
 ///

@@ -1,4 +1,4 @@
-//! Checks that the replicas of a range have the same data, as `Config::check_interval` describes.
+//! Checks that the replicas of a range have the same data, as `Tuning::check_interval` describes.
 //!
 //! A replica that differs from a majority halts, and fetches a copy. A difference without a
 //! majority is only reported.

@@ -40,7 +40,7 @@ pub struct Status {
     pub waits_for: Vec<NodeId>,
     /// Each peer that is awaited, silent or refused, with the reason. Empty in a healthy cluster.
     pub peer_problems: Vec<PeerProblem>,
-    /// The members that last ran another [program](crate::Config::program). A rolling upgrade is
+    /// The members that last ran another [program](crate::Tuning::program). A rolling upgrade is
     /// complete when this list is empty.
     pub other_programs: Vec<NodeId>,
     /// Likely mistakes in the configuration, or of an operator.
@@ -56,8 +56,7 @@ pub struct Status {
     pub command_error: Option<String>,
     /// The number of syncs of the log since the start.
     pub syncs: u64,
-    /// The size of the files in the directory, as of some seconds ago. 0 under
-    /// [`Node::over`](crate::Node::over).
+    /// The size of the files in the directory, as of some seconds ago.
     pub disk_bytes: u64,
     /// The size of the unfinished writes that were cut from the log at the start, in bytes.
     pub torn_bytes: u64,
@@ -169,7 +168,7 @@ pub struct Summary {
     pub leader: Option<NodeId>,
     /// The term of the last change of the leader, or 0 if there was none since the start.
     pub term: Term,
-    /// The requests that count for [`Config::max_requests`](crate::Config::max_requests). A request
+    /// The requests that count for [`Tuning::max_requests`](crate::Tuning::max_requests). A request
     /// whose caller has given up counts until it ends.
     pub open_requests: usize,
 }

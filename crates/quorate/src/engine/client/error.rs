@@ -43,7 +43,7 @@ pub enum ClientError {
     TooLarge {
         /// Its encoded size.
         bytes: usize,
-        /// The limit. For a command, it is [that of a node](crate::Config::max_command_bytes).
+        /// The limit. For a command, it is [that of a node](crate::Tuning::max_command_bytes).
         max: usize,
     },
     /// The command or the query does not round-trip, or is nested too deeply. Nothing was sent.

@@ -116,7 +116,7 @@ pub(crate) use working::STALL_WARNING;
 pub struct Relay {
     config: NodeConfig,
     limits: Limits,
-    /// Identifies the binary that this node runs: see `Config::program`.
+    /// Identifies the binary that this node runs: see `Tuning::program`.
     program: u64,
     /// A random id for this start of the node. Its requests are deduplicated under this id.
     generation: u128,

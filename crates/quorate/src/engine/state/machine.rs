@@ -41,7 +41,7 @@ pub use keyed::KeyError;
 ///
 /// You can add enum variants, and fields with `#[serde(default)]`. For other changes, implement
 /// [`migrate_command`](Self::migrate_command) and [`migrate_state`](Self::migrate_state). While the
-/// members run different [versions](crate::Config::program), each command first passes a
+/// members run different [versions](crate::Tuning::program), each command first passes a
 /// *compatibility check*:
 ///
 /// ```text

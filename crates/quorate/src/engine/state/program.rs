@@ -5,7 +5,7 @@ use std::any::type_name;
 use crate::engine::config::NodeConfig;
 use crate::running::own_program;
 
-/// Returns [`Config::program`], or a hash of the executable and of the name of the state. The first
+/// Returns [`Tuning::program`], or a hash of the executable and of the name of the state. The first
 /// call reads the executable.
 #[doc(hidden)]
 #[must_use]

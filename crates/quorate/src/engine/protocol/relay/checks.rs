@@ -1,6 +1,6 @@
 //! Checks that nodes with the same version have the same state.
 //!
-//! The documentation of `Config::check_interval` shows the steps. A check is an `Entry::Cluster`.
+//! The documentation of `Tuning::check_interval` shows the steps. A check is an `Entry::Cluster`.
 
 use bytes::BytesMut;
 use quorate_consensus::Index;
