@@ -304,11 +304,13 @@ impl Relay {
             return self.queue_work(Work::Consent { number, at });
         }
 
-        // A running member may still apply the write, unless it waits for a copy itself.
+        // A running member may still apply the write, unless it was removed or waits for a copy.
         let has_listened =
             self.now >= self.listens_since() + self.setup.config.election_timeout.end;
         let is_excused = |member: ReplicaId| {
-            let is_away = !self.is_reachable(member.node) || self.catalog.is_lost(member);
+            let is_away = !self.is_reachable(member.node)
+                || self.catalog.is_lost(member)
+                || (progress.contains_key(&member) && self.has_left_log(number, member));
             (is_away && has_listened) || progress.get(&member).is_some_and(|it| it.has_diverged)
         };
         let consents = |member| consent_of(member).is_some();
@@ -317,6 +319,12 @@ impl Relay {
         {
             self.queue_work(Work::Skip { number, skip: Skip { at, is_refusal: false } });
         }
+    }
+
+    /// Returns whether an entry after the halt has removed `member`. No leader then tells it of
+    /// further commits, so it may never reach the write.
+    fn has_left_log(&self, number: u32, member: ReplicaId) -> bool {
+        self.raft(number).is_some_and(|raft| !raft.membership().contains(member.member()))
     }
 
     /// The next write may fail again, so the pauses between the copies grow.
