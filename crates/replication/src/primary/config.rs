@@ -25,7 +25,8 @@ pub struct Config {
     /// Whether commits pause while fewer than `min_in_sync` replicas keep up. Lagging backups then
     /// stay in the in-sync set, so one of them can take over automatically if the primary loses its
     /// disk. The cost is that readers see no new entries during the pause. Without this setting, an
-    /// entry that is committed while only the primary is in sync has one copy. Default: `true`.
+    /// entry that is committed while only the primary is in sync has one copy, and a primary that
+    /// can send but not receive drops all backups, so that none can replace it. Default: `true`.
     ///
     /// A new primary still commits the entries that it has inherited, because readers may have
     /// seen them. If it must drop a silent backup for that, this backup cannot lead.

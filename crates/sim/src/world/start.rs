@@ -28,14 +28,20 @@ impl<S: System> World<S> {
         Ok(())
     }
 
+    /// Returns [`Boot::tuning_number`], from which a law can derive the settings of this run.
+    #[must_use]
+    pub const fn tuning_number(&self) -> u64 {
+        crate::mix(self.plan.seed, Purpose::Tuning as u64, 0)
+    }
+
     pub(super) fn boot(&mut self, node: usize) -> Result<(), Broken> {
         self.note(Kind::Boot, node, || TraceEvent::Boots);
+        let tuning_number = self.tuning_number();
         let site = &mut self.sites[node];
         let seed = site.begin(&self.plan.knobs);
         let id = self.nodes.ids[node];
         let incarnation = u64::from(site.epoch) + 1;
         let now = site.clock.local(self.now);
-        let tuning_number = crate::mix(self.plan.seed, Purpose::Tuning as u64, 0);
         let guard = Mutex::default();
         let boot = Boot {
             id,

@@ -248,7 +248,11 @@ pub(super) fn is_impaired(world: &World<Replicas>, id: NodeId) -> bool {
     let status = world.node(id).map(|node| node.core.replica.status());
     // The ledger does not see the proposals of the operator.
     let is_reconfigured = world.plan().families.contains(quorate_sim::Family::Reconfigure);
+    // A primary that hears nothing can still drop all its backups, unless they are held.
+    let may_be_dropped = world.plan().families.contains(quorate_sim::Family::OneWay)
+        && !world.system().holds_commits(world.tuning_number());
     is_reconfigured
+        || may_be_dropped
         || !is_in_sync
         || !status.is_some_and(|it| it.is_complete && it.role != Role::Unassigned)
 }

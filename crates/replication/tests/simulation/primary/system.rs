@@ -63,6 +63,15 @@ pub(super) struct OpenAppend {
 type Started = (Combined, Stores<Subdirectory>);
 
 impl Replicas {
+    /// Most runs have the default. Take-overs need the other value to lose commits.
+    pub(super) const fn holds_commits(&self, tuning_number: u64) -> bool {
+        match self.scenario {
+            Scenario::Defaults => true,
+            Scenario::TakeOvers => tuning_number.is_multiple_of(3),
+            _ => !tuning_number.is_multiple_of(3),
+        }
+    }
+
     fn config(&self, boot: &Boot<'_, Combined>) -> Config {
         let mut config = Config::new(boot.id());
         if self.scenario == Scenario::Defaults {
@@ -74,9 +83,7 @@ impl Replicas {
         config.primary_timeout = beat * 4;
         config.max_lag = beat * 8;
         config.append_timeout = beat * 20;
-        // Most runs have the default. Take-overs need the other value to lose commits.
-        let is_rare_run = boot.tuning_number().is_multiple_of(3);
-        config.holds_commits = is_rare_run == (self.scenario == Scenario::TakeOvers);
+        config.holds_commits = self.holds_commits(boot.tuning_number());
         if let Some(mut random) = boot.tuning() {
             let mut either = |small, large| if random.below(2) == 0 { small } else { large };
             config.max_push_bytes = either(1 << 10, 4 << 10);
