@@ -178,6 +178,9 @@ impl Config {
         if !self.peers.contains_key(&self.node) {
             return Err(invalid("peers", format!("add the address of {} itself", self.node)));
         }
+        if self.max_requests == 0 {
+            return Err(invalid("max_requests", "use at least 1"));
+        }
         self.tuning.check()?;
         let ports = [
             ("listen", &self.listen),

@@ -97,9 +97,10 @@ impl Tuning {
         Ok(())
     }
 
+    /// Refuses limits that would not hold.
     pub(crate) fn check(&self) -> Result<(), StartError> {
-        if !(1..=REQUESTS_MAX).contains(&self.max_requests) {
-            return Err(invalid("max_requests", format!("use 1 to {REQUESTS_MAX}")));
+        if self.max_requests > REQUESTS_MAX {
+            return Err(invalid("max_requests", format!("use at most {REQUESTS_MAX}")));
         }
         if self.max_command_bytes > COMMAND_BYTES_MAX {
             return Err(invalid("max_command_bytes", "use at most 4 MiB"));
