@@ -1,5 +1,8 @@
 //! The rights that the operating guide prints. Tests run with exactly these.
 
+use std::fs;
+use std::sync::LazyLock;
+
 /// Returns the text of the fenced block in `docs/operating.md` that contains `words`.
 ///
 /// # Panics
@@ -13,4 +16,8 @@ pub fn block_with(words: &str) -> &'static str {
     text.trim()
 }
 
-const GUIDE: &str = include_str!("../../../docs/operating.md");
+/// Read at run time, because the package of this crate does not contain the guide.
+static GUIDE: LazyLock<String> = LazyLock::new(|| {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operating.md");
+    fs::read_to_string(path).expect("tests run in a checkout")
+});
