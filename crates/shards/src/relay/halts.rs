@@ -10,6 +10,8 @@
 //! | all consent, because the state of the key does not decode | skips it, and refuses its writer |
 //! | a majority and all running ones consent, by order of an operator | skips it |
 //!
+//! A member that the log has removed since counts as away, even if its node runs.
+//!
 //! A consent is durable before it is sent, and its replica never applies the write. Without one, a
 //! restart tries the write again. A member that was away may have applied a write that an operator
 //! has skipped: the check after each skip makes it fetch a copy.
