@@ -123,6 +123,26 @@ groups:
           summary: "{{ $labels.instance }} has a warning"
           description: Writes are stalled, or a setting or a file is wrong. See `quorate status`.
 
+  - name: quorate-hosts
+    rules:
+      - alert: QuorateChangeUnfinished
+        expr: >-
+          quorate_host_changes > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} knows a host that is still joining or leaving"
+          description: "`quorate status` says what the change waits for."
+
+      - alert: QuorateBackupOld
+        expr: >-
+          min by (job) (quorate_host_backup_age_seconds / quorate_host_backup_interval_seconds) > 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the job {{ $labels.job }} has missed two complete backups"
+          description: A host is down, or backups fail. See `quorate status`.
+
   - name: quorate-shards
     rules:
       - alert: QuorateRangesDegraded

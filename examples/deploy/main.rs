@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use quorate::{
-    Client, ClientConfig, Config, Node, Query, StartError, StateMachine, StopError, host,
+    Client, ClientConfig, Config, Host, Node, Query, StartError, StateMachine, StopError, host,
 };
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,11 @@ impl Query<Poll> for Votes {
 #[derive(Parser)]
 enum Command {
     /// Run a node until SIGTERM or Ctrl-C
-    Node { settings: PathBuf },
+    Node {
+        settings: PathBuf,
+        /// Further polls, each as a part of the host. A client names one in `part`
+        polls: Vec<String>,
+    },
     /// Vote for a name, and print its votes
     Vote { settings: PathBuf, name: String },
     /// Print the votes of a name
@@ -92,7 +96,9 @@ fn needs_operator(error: &(dyn Error + 'static)) -> bool {
 
 async fn run(command: Command) -> Result<(), Box<dyn Error>> {
     let votes = match command {
-        Command::Node { settings } => return run_node(Config::from_file(settings)?).await,
+        Command::Node { settings, polls } => {
+            return run_node(Config::from_file(settings)?, &polls).await;
+        }
         Command::Vote { settings, name } => {
             Client::<Poll>::new(ClientConfig::from_file(settings)?)?.write(name).await?
         }
@@ -103,20 +109,31 @@ async fn run(command: Command) -> Result<(), Box<dyn Error>> {
     Ok(writeln!(stdout(), "{votes}")?)
 }
 
-async fn run_node(config: Config) -> Result<(), Box<dyn Error>> {
-    let node = Node::<Poll>::start(config).await?;
-    node.serve::<Votes>();
-    tokio::select! {
-        stopped = node.stopped() => match stopped {
-            // A supervisor should not restart a node that the operator has removed.
-            Ok(()) | Err(StopError::Removed) => {}
-            Err(error) => return Err(error.into()),
-        },
-        // A leader hands over first, so that clients notice no election.
-        Ok(()) = terminated() => node.stop().await,
-        Ok(()) = tokio::signal::ctrl_c() => node.stop().await,
+async fn run_node(config: Config, polls: &[String]) -> Result<(), Box<dyn Error>> {
+    let host = Host::start(config).await.map_err(StartError::Host)?;
+    let node = open(&host, "main").await?;
+    for name in polls {
+        open(&host, name).await?;
     }
-    Ok(())
+
+    let outcome = tokio::select! {
+        stopped = node.stopped() => stopped,
+        Ok(()) = terminated() => Ok(()),
+        Ok(()) = tokio::signal::ctrl_c() => Ok(()),
+    };
+    // A leader hands over first, so that clients notice no election.
+    host.stop().await;
+    match outcome {
+        // A supervisor should not restart a node that the operator has removed.
+        Ok(()) | Err(StopError::Removed) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn open(host: &Host, name: &str) -> Result<Node<Poll>, StartError> {
+    let node = Node::on(host, name).await?;
+    node.serve::<Votes>();
+    Ok(node)
 }
 
 /// Waits for SIGTERM, which systemd and Kubernetes send.

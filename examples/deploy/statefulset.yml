@@ -1,16 +1,16 @@
-# Three nodes on Kubernetes 1.31 or newer. It was not run on a real cluster.
+# A cluster on Kubernetes. README.md says how this manifest is tested.
 #
-#   quorate certs --domain poll.example --nodes 1,2,3 --out certs
-#   kubectl create secret generic poll-tls --from-file=certs/ca.pem \
-#     --from-file=certs/n1.pem --from-file=certs/n2.pem --from-file=certs/n3.pem \
-#     --from-file=certs/n1.key --from-file=certs/n2.key --from-file=certs/n3.key
+#   quorate certs --domain poll.example --out certs
+#   kubectl create secret generic poll \
+#     --from-file=certs/ca.pem --from-file=certs/node.pem --from-file=certs/node.key \
+#     --from-literal=AWS_ACCESS_KEY_ID=... --from-literal=AWS_SECRET_ACCESS_KEY=...
 #   kubectl apply -f statefulset.yml
 #   quorate init
 #
-# Each pod can read the keys of all three nodes, which trust each other anyway. Run `quorate` in a
-# pod of its own, with admin.pem, admin.key and the addresses poll-N.poll:7200. For a restore, scale
-# to 0, empty all volumes, run `quorate restore` with the volume, the user and the settings of each
-# pod, and scale to 3.
+# Run `quorate` in a pod of its own, with admin.pem, admin.key and the addresses poll-N.poll:7200.
+#
+# To scale, edit `replicas` in the ConfigMap and in the StatefulSet. To shrink without a pause, edit
+# the ConfigMap first, and the StatefulSet once `quorate status` exits with 0.
 
 apiVersion: v1
 kind: ConfigMap
@@ -19,18 +19,24 @@ metadata:
 data:
   node.toml: |
     data = "/var/lib/poll/data"
-    listen = "0.0.0.0:7100"
-    client_address = "0.0.0.0:7200"
-    http_address = "0.0.0.0:7300"
+    peers = "poll-{n}.poll:7100"
+    replicas = 3
 
-    [peers]
-    1 = "poll-1.poll:7100"
-    2 = "poll-2.poll:7100"
-    3 = "poll-3.poll:7100"
+    # These addresses take both IPv4 and IPv6.
+    listen = "[::]:7100"
+    client_address = "[::]:7200"
+    http_address = "[::]:7300"
 
     [tls]
     domain = "poll.example"
     authorities = "/etc/poll-tls/ca.pem"
+    certificate = "/etc/poll-tls/node.pem"
+    key = "/etc/poll-tls/node.key"
+
+    [backup]
+    to = "s3://poll/backups"
+    every = "1h"
+    keep = 48
 ---
 apiVersion: v1
 kind: Service
@@ -62,8 +68,7 @@ metadata:
 spec:
   serviceName: poll
   replicas: 3
-  ordinals: {start: 1}
-  # `quorate init` needs all three pods.
+  # `quorate init` needs all first pods, and none is ready before it.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: poll}
@@ -84,14 +89,14 @@ spec:
           image: poll:1.0
           command: [poll, node, /etc/poll/node.toml]
           env:
-            - name: QUORATE_NODE
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            - name: QUORATE_TLS_CERTIFICATE
-              value: /etc/poll-tls/n$(QUORATE_NODE).pem
-            - name: QUORATE_TLS_KEY
-              value: /etc/poll-tls/n$(QUORATE_NODE).key
+            - name: AWS_ACCESS_KEY_ID
+              valueFrom: {secretKeyRef: {name: poll, key: AWS_ACCESS_KEY_ID}}
+            - name: AWS_SECRET_ACCESS_KEY
+              valueFrom: {secretKeyRef: {name: poll, key: AWS_SECRET_ACCESS_KEY}}
+            - name: AWS_REGION
+              valueFrom: {secretKeyRef: {name: poll, key: AWS_REGION, optional: true}}
+            - name: AWS_ENDPOINT_URL
+              valueFrom: {secretKeyRef: {name: poll, key: AWS_ENDPOINT_URL, optional: true}}
           ports:
             - {name: peers, containerPort: 7100}
             - {name: clients, containerPort: 7200}
@@ -99,23 +104,31 @@ spec:
           # Kubernetes first evicts pods that exceed their request. Raise it with the state.
           resources:
             requests: {cpu: 250m, memory: 512Mi}
+          # The ports answer only after a restore has copied its backup, which may take long.
+          startupProbe:
+            httpGet: {path: /metrics, port: http}
+            timeoutSeconds: 10
+            periodSeconds: 2
+            failureThreshold: 1800
+          # A node also fails this probe when it needs a restart, as for a restore.
           livenessProbe:
             httpGet: {path: /livez, port: http}
             timeoutSeconds: 6
+            periodSeconds: 5
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             timeoutSeconds: 3
             periodSeconds: 5
           volumeMounts:
             - {name: data, mountPath: /var/lib/poll}
+            # Without `subPath`, a new `replicas` and renewed certificates reach the running node.
             - {name: settings, mountPath: /etc/poll}
-            # Without `subPath`, renewed certificates reach the running node.
             - {name: tls, mountPath: /etc/poll-tls}
       volumes:
         - name: settings
           configMap: {name: poll}
         - name: tls
-          secret: {secretName: poll-tls, defaultMode: 0440}
+          secret: {secretName: poll, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -60,6 +60,7 @@ pub struct Ledger<R: Resource> {
     snapshot_bytes: usize,
     log_bytes: usize,
     is_disk_full: bool,
+    is_leaving: bool,
     last_write: WriteId,
     outputs: VecDeque<OutputOf<Self>>,
     now: Instant,
@@ -179,6 +180,7 @@ impl<R: Resource> Ledger<R> {
             snapshot_bytes: snapshot.as_ref().map_or(0, |snapshot| snapshot.data.len()),
             log_bytes,
             is_disk_full: false,
+            is_leaving: false,
             last_write: WriteId(0),
             outputs: VecDeque::new(),
             now,
@@ -215,6 +217,26 @@ impl<R: Resource> Ledger<R> {
         let result = call(&mut self.protocol);
         self.advance(now);
         result
+    }
+
+    /// Makes this node vote no, or ends that. A node that is about to be removed must promise
+    /// nothing.
+    pub const fn set_leaving(&mut self, is_leaving: bool) {
+        self.is_leaving = is_leaving;
+    }
+
+    /// Returns the number of transactions that need this node: those that it coordinates until all
+    /// participants have acknowledged them, and those in which it is in doubt.
+    pub fn open_count(&self) -> usize {
+        let of_others = self.promised().filter(|(id, _)| !self.protocol.is_coordinating(*id));
+        self.protocol.coordinated_count() + of_others.count()
+    }
+
+    /// Returns whether commits have made the resource differ from its default. Encodes both.
+    pub fn has_data(&self) -> bool {
+        let encoded = quorate_codec::encode(&self.resource).ok();
+        self.commits > 0
+            && encoded.is_none_or(|it| quorate_codec::encode(&R::default()).ok() != Some(it))
     }
 
     /// Returns the resource, with all commits so far.
@@ -295,7 +317,7 @@ impl<R: Resource> Ledger<R> {
     fn handle_delivery(&mut self, delivery: Delivery) -> Result<(), DecodeError> {
         match delivery {
             // The record of a yes vote would stay in memory until there is room.
-            Delivery::Prepare { id, .. } if self.is_disk_full => self.refuse(id),
+            Delivery::Prepare { id, .. } if self.is_disk_full || self.is_leaving => self.refuse(id),
             Delivery::Prepare { id, work } => self.vote(id, work),
             // The snapshot has this commit, but a crash has taken its checkpoint.
             Delivery::Commit { id, .. } if self.commits_to_skip > 0 => {

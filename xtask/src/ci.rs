@@ -126,6 +126,7 @@ fn before_a_release() -> Vec<Step> {
         benches(),
         Step::new("xtask compat"),
         Step::new("xtask soak --minutes 1 --seed 20"),
+        Step::new("xtask kubernetes"),
         Step::new("xtask fuzz wal --seconds 60 --seed 20"),
         Step::new("xtask outside"),
         Step::new("check --locked --manifest-path benches/peers/Cargo.toml"),

@@ -6,6 +6,7 @@ pub mod clients;
 pub mod compat;
 mod families;
 pub mod fuzz;
+pub mod kubernetes;
 pub mod metadata;
 pub mod mutants;
 pub mod outside;

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use clap::builder::PossibleValuesParser;
 use clap::{Parser, Subcommand, value_parser};
 use xtask::{
-    book, ci, clients, compat, fuzz, mutants, outside, patterns, peers, platforms, sim, soak, test,
-    tidy,
+    book, ci, clients, compat, fuzz, kubernetes, mutants, outside, patterns, peers, platforms, sim,
+    soak, test, tidy,
 };
 
 /// Commands for developers of this workspace.
@@ -110,6 +110,8 @@ enum Command {
         #[arg(allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
+    /// Runs the manifest of `examples/deploy` with the control plane of Kubernetes.
+    Kubernetes,
     /// Uses the committed crates without a checkout: the tutorial, the READMEs, and packages.
     Outside {
         /// Follows only the tutorial.
@@ -167,6 +169,7 @@ fn main() -> ExitCode {
             Err(why) => Err(why),
         },
         Command::Soak { arguments } => soak::run(root, &arguments),
+        Command::Kubernetes => kubernetes::run(root),
         Command::Outside { tutorial } => outside::run(root, tutorial),
         Command::Book { check: true, .. } => book::check(root),
         Command::Book { port, .. } => book::serve(root, port),
@@ -237,6 +240,7 @@ mod tests {
             "book",
             "book --check",
             "patterns",
+            "kubernetes",
             "soak",
             "soak node --minutes 1 --seed 7",
             "soak --help",

@@ -99,6 +99,15 @@ pub fn tests_run(output: &str) -> u64 {
     counts.sum()
 }
 
+/// Runs `command`, whose output is shown. `name` says what it is in an error.
+pub(crate) fn succeed(command: &mut Command, name: &str) -> Result<(), String> {
+    match command.status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("{name} has ended with {status}")),
+        Err(error) => Err(format!("cannot start {name}: {error}")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

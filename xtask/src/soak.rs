@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::metadata::Metadata;
-use crate::shell;
+use crate::shell::{self, succeed};
 
 /// Runs the soak test with `arguments`. Its logs and samples stay in `target/soak`.
 ///
@@ -18,12 +18,4 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     succeed(shell::cargo(root).args(build.split(' ')), "the build")?;
     let mut soak = Command::new(target.join("release/examples/soak"));
     succeed(soak.arg("--directory").arg(target.join("soak")).args(arguments), "the test")
-}
-
-fn succeed(command: &mut Command, name: &str) -> Result<(), String> {
-    match command.status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("soak: {name} has ended with {status}")),
-        Err(error) => Err(format!("soak: cannot start {name}: {error}")),
-    }
 }

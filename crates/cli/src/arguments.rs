@@ -26,7 +26,13 @@ pub(crate) enum Command {
     /// Start all first hosts on empty directories, and then run this at any of them. A repeat
     /// changes nothing. Never run it at each start: hosts without their volumes would found an
     /// empty cluster.
-    Init(Cluster),
+    Init {
+        /// Found an empty cluster although the place for backups has some
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
     /// Show who leads, who lags, and why a node waits
     Status(Cluster),
     /// Show whether each node is live and ready
@@ -43,8 +49,10 @@ pub(crate) enum Command {
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Add a running host, and wait until it has the data. Also changes an address, or promotes a
-    /// read replica
+    /// Add a running host, and wait until it has the data
+    ///
+    /// This also changes an address, promotes a read replica, and cancels the removal of a host
+    /// that still drains. The cluster finishes the change even if this command ends.
     Add {
         /// Its number, such as 4 or n4
         #[arg(value_parser = node_id)]
@@ -64,15 +72,24 @@ pub(crate) enum Command {
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Remove a member
+    /// Remove a host, unless data would be lost with it
+    ///
+    /// The cluster finishes the change even if this command ends.
     Remove {
         /// Its number, such as 3 or n3
         #[arg(value_parser = node_id)]
         node: NodeId,
-        /// Remove it even if the running voters that remain are not a majority, or if it has the
-        /// only copy of sagas or CRDT writes
+        /// Give up the data that only this host has, and remove it even if the running voters that
+        /// remain are no majority
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// Forget a part that no program opens any more, so that it blocks no removal or backup
+    Retire {
+        /// Its name, which cannot be used again
+        name: String,
         #[command(flatten)]
         cluster: Cluster,
     },
@@ -88,7 +105,8 @@ pub(crate) enum Command {
     Backup {
         /// The file, - for the standard output, or `s3://BUCKET/DIRECTORY` for a new object there
         file: PathBuf,
-        /// Leave out the parts and the members that fail, and list them
+        /// Also leave out the parts that fail at running hosts. A host that is down is always left
+        /// out, and the backup lists all omissions
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -96,20 +114,32 @@ pub(crate) enum Command {
     },
     /// Check that a backup is complete and intact
     Verify {
-        /// The file, - for the standard input, or `s3://BUCKET/DIRECTORY` for its newest backup
+        /// The file, - for the standard input, or a directory or `s3://BUCKET/DIRECTORY` for its
+        /// newest backup
         file: PathBuf,
     },
-    /// Restore a backup into the empty directory of a stopped host
+    /// Found a new cluster from a backup
     ///
-    /// Run this for each host, and then start them.
+    /// Start all first hosts on empty directories, and run this once in place of `init`. The hosts
+    /// then restore the backup at their next start, and report themselves as not live until then.
+    ///
+    /// With the settings of a host in --config, this instead restores into the directory of that
+    /// host, which must be stopped. Do that for each host, and then start them.
+    #[command(mut_arg("config", |config| {
+        config.help("The settings of a stopped host or, with --online, of a client")
+    }))]
     Restore {
-        /// The file, - for the standard input, or `s3://BUCKET/DIRECTORY` for its newest backup
-        file: PathBuf,
-        /// Restore although other hosts answer
-        #[arg(long)]
+        /// The file, - for the standard input, or a directory or `s3://BUCKET/DIRECTORY` for its
+        /// newest backup. By default, the hosts read the last one of their schedule
+        file: Option<PathBuf>,
+        /// Call the running hosts. This is the default without --config
+        #[arg(long, conflicts_with_all = ["force", "parts"])]
+        online: bool,
+        /// Restore into a stopped host although other hosts answer
+        #[arg(long, requires = "config")]
         force: bool,
         #[command(flatten)]
-        node: StoppedNode,
+        cluster: Cluster,
     },
     /// Continue from a surviving node after a majority has lost its data
     ///
@@ -131,6 +161,9 @@ pub(crate) enum Command {
         /// The surviving host whose data is kept; by default, this one
         #[arg(long, value_name = "NODE", value_parser = node_id)]
         from: Option<NodeId>,
+        /// Recover only the list of hosts, if too few hosts are left to change it. No part changes
+        #[arg(long, conflicts_with_all = ["online", "from", "parts"])]
+        hosts: bool,
         /// Recover although other nodes answer, and stop their cluster even if it works
         #[arg(long)]
         force: bool,
@@ -201,8 +234,9 @@ pub(crate) struct Order {
     /// The domain of all names, such as poll.example. It is never resolved
     #[arg(long, value_parser = domain)]
     pub(crate) domain: String,
-    /// The numbers of the nodes, separated by commas
-    #[arg(long, required = true, value_delimiter = ',', value_parser = node_id)]
+    /// The numbers of the nodes, separated by commas. Without them, all nodes share node.pem, which
+    /// has no rights of a client
+    #[arg(long, value_delimiter = ',', value_parser = node_id)]
     pub(crate) nodes: Vec<NodeId>,
     /// The directory for the files
     #[arg(long, value_name = "DIRECTORY")]
@@ -225,6 +259,10 @@ pub(crate) enum SettingsError {
 }
 
 impl Cluster {
+    pub(crate) const fn has_config(&self) -> bool {
+        self.config.is_some()
+    }
+
     /// Takes `--config` for the settings of a node.
     pub(crate) fn into_stopped_node(self) -> Result<StoppedNode, &'static str> {
         Ok(StoppedNode { config: self.config.ok_or("pass --config FILE")?, parts: self.parts })

@@ -4,15 +4,16 @@ mod padding;
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytesize::ByteSize;
+use quorate::internal::BackupName;
 use quorate::{BackupError, BackupInfo, verify_backup};
 use serde_json::json;
 
-use crate::arguments::StoppedNode;
+use crate::arguments::{Cluster, StoppedNode};
 use crate::bucket;
-use crate::hosts;
+use crate::hosts::{self, Hosts};
 use crate::report::{Outcome, Report, bar};
 
 /// Returns whether `file` stands for the standard input or output.
@@ -33,6 +34,11 @@ pub(crate) fn check_destination(file: &Path) -> Outcome<()> {
 pub(crate) async fn verify(file: &Path) -> Outcome {
     match bucket::url_of(file) {
         Some(url) => bucket::verify(url).await,
+        None if file.is_dir() => {
+            let last = BackupName::candidates_for_last(&names_in(file)?).into_iter().next();
+            let last = last.ok_or("this directory has no complete backup: name a file")?;
+            verify_from(open(&file.join(last.to_string()), "verifying")?)
+        }
         None => {
             let bytes = padding::unpadded_bytes(file).unwrap_or(u64::MAX);
             verify_from(open(file, "verifying")?.take(bytes))
@@ -52,6 +58,7 @@ pub(crate) async fn restore(node: &StoppedNode, file: &Path, is_forced: bool) ->
         return bucket::restore(node, url, is_forced).await;
     }
 
+    let file = &last_in(file)?;
     if padding::unpadded_bytes(file).is_some() {
         // Only the server knows how to keep the leases.
         return Err("this is a snapshot of mini-etcd: pass it to `mini-etcd --restore`".into());
@@ -60,6 +67,41 @@ pub(crate) async fn restore(node: &StoppedNode, file: &Path, is_forced: bool) ->
     let source = open(file, "restoring")?;
     let seekable = if !is_pipe(file) && file.is_file() { Some(File::open(file)?) } else { None };
     restore_from(node, source, seekable, is_forced).await
+}
+
+/// Without a `file`, the hosts read their last backup themselves.
+pub(crate) async fn restore_online(cluster: &Cluster, file: Option<&Path>) -> Outcome {
+    if !cluster.parts.is_empty() {
+        return Err("running hosts restore all parts: pass the settings of a stopped host".into());
+    }
+    let hosts = Hosts::connect(cluster).await?;
+    let Some(file) = file else { return hosts.restore(None::<File>).await };
+
+    let source = match bucket::url_of(file) {
+        Some(url) => Box::new(bucket::download_last(url).await?.0),
+        None => open(&last_in(file)?, "uploading")?,
+    };
+    match recognize(source)? {
+        Source::OfHosts(source) => hosts.restore(Some(source)).await,
+        Source::OfNode(_) => {
+            Err("this is no backup of hosts: for that of one handle, stop a host, \
+                                  and pass its settings with --config"
+                .into())
+        }
+    }
+}
+
+/// Returns the last backup in a directory, and any other path as it is.
+fn last_in(path: &Path) -> Outcome<PathBuf> {
+    if !path.is_dir() {
+        return Ok(path.to_owned());
+    }
+    Ok(path.join(BackupName::last(&names_in(path)?)?.to_string()))
+}
+
+fn names_in(directory: &Path) -> io::Result<Vec<BackupName>> {
+    let entries = directory.read_dir()?.collect::<io::Result<Vec<_>>>()?;
+    Ok(entries.iter().filter_map(|entry| BackupName::parse(entry.file_name().to_str()?)).collect())
 }
 
 /// `seekable` has the same bytes as `source`, unless these come from a pipe.
@@ -178,4 +220,4 @@ pub(crate) fn date_of(time: std::time::SystemTime) -> String {
 /// So many bytes show whether a file is a backup.
 const HEAD_BYTES: u64 = 1024;
 
-const NEXT_STEPS: &str = "Start it, start the others with empty directories, and `add` them";
+const NEXT_STEPS: &str = "Start it, and start the others with empty directories";

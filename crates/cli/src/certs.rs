@@ -202,6 +202,10 @@ fn holders(order: &Order) -> Vec<Holder> {
     };
     let nodes: BTreeSet<&NodeId> = order.nodes.iter().collect();
     let nodes = nodes.into_iter().map(|node| holder(node.to_string(), Some("node")));
+    let nodes = nodes.chain(order.nodes.is_empty().then(|| {
+        let names = ["any-node", "node", "*"].map(|label| format!("{label}.{}", order.domain));
+        Holder { files: Pair::new(&order.out, "node"), names: names.into() }
+    }));
     let rights = [Right::Reader, Right::Writer, Right::Admin];
     nodes.chain(rights.map(|right| holder(right.to_string(), None))).collect()
 }

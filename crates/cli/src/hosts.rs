@@ -3,11 +3,13 @@
 mod backups;
 mod status;
 
+use std::convert::Infallible;
+use std::io::Read;
 use std::time::Duration;
 
 use futures::future::join_all;
 use quorate::host::{Init, MemberChange};
-use quorate::internal::{AdminClient, Security, Selection};
+use quorate::internal::{AdminClient, Role, Security, Selection};
 use quorate::{Client, ClientConfig, Config, NodeId, TlsConfig};
 use serde_json::json;
 
@@ -46,8 +48,8 @@ impl Hosts {
         Ok(Self { client: client.await?, selection, config })
     }
 
-    pub(crate) async fn init(self) -> Outcome {
-        let is_new = self.client.init().await? == Init::Founded;
+    pub(crate) async fn init(self, is_forced: bool) -> Outcome {
+        let is_new = self.client.init(is_forced).await? == Init::Founded;
         let text = if is_new {
             "the cluster is founded"
         } else {
@@ -56,21 +58,50 @@ impl Hosts {
         Ok(Report::good(text.to_owned(), json!({ "is_new": is_new })))
     }
 
-    pub(crate) async fn add(self, node: NodeId, address: String) -> Outcome {
-        let _spinner =
-            spinner(format!("the parts copy their data to {node}: see `quorate status`"));
-        self.change(node, MemberChange::Add { node, address }).await
+    pub(crate) async fn add(self, node: NodeId, address: String, role: Role) -> Outcome {
+        self.change(node, MemberChange::Add { node, address }, role).await
     }
 
     pub(crate) async fn remove(self, node: NodeId, is_forced: bool) -> Outcome {
-        let _spinner = spinner(format!("the parts remove {node}"));
-        self.change(node, MemberChange::Remove { node, is_forced }).await
+        self.change(node, MemberChange::Remove { node, is_forced }, Role::Voter).await
     }
 
-    async fn change(self, node: NodeId, change: MemberChange) -> Outcome {
-        let text = self.client.change(change, self.selection).await?;
-        let json = json!({ "node": node, "parts": text.lines().collect::<Vec<_>>() });
+    pub(crate) async fn restore(self, backup: Option<impl Read>) -> Outcome {
+        let _spinner =
+            backup.is_none().then(|| spinner("the hosts are copying the backup".to_owned()));
+        let text = self.client.restore(backup).await?;
+        Ok(Report::good(text, json!({ "needs_restart": true })))
+    }
+
+    pub(crate) async fn retire(self, name: String) -> Outcome {
+        self.client.retire(name.clone()).await?;
+        let text = format!("`{name}` is retired, and its directories can be deleted");
+        Ok(Report::good(text, json!({ "part": name })))
+    }
+
+    async fn change(self, node: NodeId, change: MemberChange, role: Role) -> Outcome {
+        let text = tokio::select! {
+            text = self.client.change(change, role, self.selection.clone()) => text?,
+            never = self.show_progress() => match never {},
+        };
+        let mut json = json!({ "node": node, "parts": text.lines().collect::<Vec<_>>() });
+        if role == Role::Reader {
+            json["role"] = "reader".into();
+        }
         Ok(Report::good(text, json))
+    }
+
+    /// Shows what the unfinished changes wait for.
+    async fn show_progress(&self) -> Infallible {
+        let spinner = spinner("the hosts are storing the change".to_owned());
+        loop {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            if let Ok(status) = self.client.status().await
+                && !status.changes.is_empty()
+            {
+                spinner.set_message(status.changes.join("; "));
+            }
+        }
     }
 }
 
@@ -113,3 +144,5 @@ const STOP_FIRST: &str = "If their cluster works, start this host with an empty 
 
 /// Enough for a lookup and a slow link. A machine that is gone costs this time.
 const PROBE_WITHIN: Duration = Duration::from_secs(3);
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

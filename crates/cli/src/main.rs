@@ -10,17 +10,18 @@ mod bucket;
 mod can_stop;
 mod certs;
 mod hosts;
-mod members;
 mod offline;
 mod ranges;
 mod recovery;
 mod report;
 mod secrets;
 mod status;
+mod transfer;
 
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use quorate::internal::Role;
 
 use arguments::{Arguments, Command};
 use hosts::Hosts;
@@ -40,20 +41,21 @@ async fn main() -> ExitCode {
 
 async fn run(command: Command) -> Outcome {
     match command {
-        Command::Init(cluster) => Hosts::connect(&cluster).await?.init().await,
+        Command::Init { force, cluster } => Hosts::connect(&cluster).await?.init(force).await,
         Command::Status(cluster) => Hosts::connect(&cluster).await?.status().await,
         Command::Health(cluster) => Hosts::connect(&cluster).await?.health().await,
         Command::Add { node, address, cluster } => {
-            Hosts::connect(&cluster).await?.add(node, address).await
+            Hosts::connect(&cluster).await?.add(node, address, Role::Voter).await
         }
         Command::AddReader { node, address, cluster } => {
-            members::add_reader(&hosts::one_raft_group(&cluster).await?, node, &address).await
+            Hosts::connect(&cluster).await?.add(node, address, Role::Reader).await
         }
+        Command::Retire { name, cluster } => Hosts::connect(&cluster).await?.retire(name).await,
         Command::Remove { node, force, cluster } => {
             Hosts::connect(&cluster).await?.remove(node, force).await
         }
         Command::Transfer { node, cluster } => {
-            members::transfer(&hosts::one_raft_group(&cluster).await?, node).await
+            transfer::run(&hosts::one_raft_group(&cluster).await?, node).await
         }
         Command::Backup { file, force, cluster } => {
             if let Some(url) = bucket::url_of(&file) {
@@ -63,10 +65,18 @@ async fn run(command: Command) -> Outcome {
             Hosts::connect(&cluster).await?.backup(&file, force).await
         }
         Command::Verify { file } => backups::verify(&file).await,
-        Command::Restore { file, force, node } => backups::restore(&node, &file, force).await,
+        Command::Restore { file, online, force, cluster } if cluster.has_config() && !online => {
+            let file =
+                file.ok_or("name the backup, or pass --online with the settings of a client")?;
+            backups::restore(&cluster.into_stopped_node()?, &file, force).await
+        }
+        Command::Restore { file, cluster, .. } => {
+            backups::restore_online(&cluster, file.as_deref()).await
+        }
         Command::Recover { online: true, confirm, node, .. } => {
             recovery::online(sharded(&node.into_cluster()).await?, confirm.as_deref()).await
         }
+        Command::Recover { hosts: true, node, .. } => offline::recover_hosts(&node),
         Command::Recover { from, force, confirm, node, .. } => {
             offline::recover(&node, from, force, confirm.as_deref()).await
         }

@@ -32,7 +32,7 @@ pub(crate) async fn recover(
     Host::builder(config).recover(survivor, &names(node))?;
     let mut text = format!("{id} recovers at its next start");
     if survivor.is_some() {
-        text += ". Start all hosts, the lost ones on empty directories, and `add` those";
+        text += ". Start all hosts, the lost ones on empty directories";
     }
     Ok(Report::good(text, json!({ "node": id })))
 }
@@ -44,4 +44,13 @@ pub(crate) fn skip(config: &NodeConfig, index: u64) -> Outcome {
     let text = format!("{} skips entry {index} once you have run this on most voters", config.node);
     let json = json!({ "node": config.node, "directory": config.data.to_string_lossy() });
     Ok(Report::good(text, json))
+}
+
+/// Makes the stopped host the only voter of the record at its next start.
+pub(crate) fn recover_hosts(node: &StoppedNode) -> Outcome {
+    let config = node.config()?;
+    let id = config.node;
+    Host::builder(config).recover(Some(id), &["_host"])?;
+    let text = format!("start {id}, and then remove the lost hosts. The others join again");
+    Ok(Report::good(text, json!({ "node": id })))
 }

@@ -59,6 +59,26 @@ async fn only_a_whole_backup_is_restored_and_only_into_an_empty_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_running_host_takes_a_backup_only_while_it_is_empty() {
+    let site = Site::new();
+    let node = site.start_alone().await;
+    site.succeed("backup saved").await;
+    site.fail("restore saved", "has data already").await;
+    node.stop().await;
+
+    fs::remove_dir_all(site.path("data1")).unwrap();
+    let empty = site.start(1).await;
+    site.fail("restore", "no table `[backup]`").await;
+    site.fail("restore n4.toml", "no backup of hosts").await;
+    assert!(site.succeed("restore saved").await.contains("restart them"));
+    empty.stop().await;
+
+    let restored = site.start(1).await;
+    assert_eq!(restored.read(|words| words.0.join(" ")).await.unwrap(), "tea");
+    restored.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restore_and_a_recovery_beside_a_running_node_need_force() {
     let site = Site::new();
     let node = site.start_alone().await;

@@ -11,7 +11,10 @@ async fn the_output_keeps_its_names() {
     let nodes = [site.start_alone().await, site.start(2).await];
     let run = async |command: &str| site.run(&format!("{command} --json")).await.json();
     let add = |command| format!("{command} 2 {}", site.peer(2));
-    assert_eq!(run(&add("add-reader")).await, json!({ "node": 2, "role": "reader" }));
+    assert_eq!(
+        run(&add("add-reader")).await,
+        json!({ "node": 2, "parts": ["main: n2 is a member"], "role": "reader" })
+    );
     assert_eq!(run(&add("add")).await, json!({ "node": 2, "parts": ["main: n2 is a member"] }));
     assert_eq!(run("transfer 1").await, json!({ "leader": 1 }));
     assert_eq!(run("remove 2").await, json!({ "node": 2, "parts": ["main: n2 is not a member"] }));

@@ -146,10 +146,7 @@ async fn a_backup_under_load_restores_all_parts_with_constant_money() {
     };
 
     services[2].host.stop().await;
-    site.fail("backup all.bak", "cannot back up `bank`: n3").await;
-    assert!(
-        site.succeed("backup some.bak --part bank --force").await.contains("lacks `bank` at n3")
-    );
+    assert!(site.succeed("backup some.bak").await.contains("lacks `bank` at n3"));
     site.fail("backup some.bak --part bnak", "is not among [bank, log,").await;
     site.fail("restore all.bak --config n3.toml", "still answer: n1, n2").await;
     join_all(services.iter().map(|it| it.host.stop())).await;
@@ -245,18 +242,19 @@ async fn a_host_is_added_to_all_parts_that_can_grow_and_removed_again() {
     let fourth = Service::start(&site, 4).await;
     for _ in 0..2 {
         let report = site.succeed(&add).await;
-        assert_eq!(report.matches("n4 is a member").count(), 4, "{report}");
+        assert_eq!(report.matches("n4 is a member").count(), 5, "{report}");
         assert_eq!(report.matches("members are fixed as n1, n2, n3").count(), 1, "{report}");
     }
     wait_for_health(&site).await;
     assert_eq!(fourth.words.read(|words| words.0.clone()).await.unwrap(), ["1"]);
     assert_eq!(fourth.set.read(OrSet::len).await, Ok(1));
-    until(async || services[2].bank.transact([(NodeId(4), 0)]).await.is_ok()).await;
+    until(async || services[2].bank.transact([(NodeId(4), 7)]).await.is_ok()).await;
     site.succeed("transfer 2 --part words").await;
     site.succeed("transfer 1").await;
 
+    site.fail("remove 4", "`bank`: it has the only copy of its resource").await;
     for _ in 0..2 {
-        assert_eq!(site.succeed("remove 4").await.matches("n4 is not a member").count(), 4);
+        assert_eq!(site.succeed("remove 4 --force").await.matches("n4 is not a member").count(), 5);
     }
     fourth.host.stop().await;
     let status = site.until("status --json", |ran| ran.code == Some(0)).await.json();
@@ -271,8 +269,10 @@ fn assert_released_names(status: &serde_json::Value) {
     assert_eq!(names(&status["hosts"][0]), "node status");
 
     let host = &status["hosts"][0]["status"];
-    let of_host = "address hosts identity node parts refused unopened unreachable warnings";
-    let of_part = "is_live is_ready kind members name reason summary unreachable warnings";
+    let of_host = "address changes hosts identity losses node parts reason refused unopened \
+                   unreachable warnings";
+    let of_part = "awaits_upgrade desired_members is_live is_ready kind members name reason \
+                   summary unreachable warnings";
     assert_eq!(names(host), of_host);
     assert_eq!(names(&host["parts"][0]), of_part);
 }

@@ -48,12 +48,10 @@ async fn a_cluster_is_founded_changed_and_shown() {
     assert_eq!(shown.code, Some(1));
     assert_eq!(site.run("health --timeout 2s").await.code, Some(1));
     site.fail("transfer 3", "the target does not answer").await;
-    site.fail("remove 1", "force").await;
-    site.fail(&format!("add-reader 1 {}", site.peer(1)), "would lose its majority").await;
+    site.fail(&format!("add-reader 1 {}", site.peer(1)), "no majority would run").await;
     site.succeed("remove 3").await;
     site.fail("remove 9", "n9 is not a host").await;
     site.fail("add 4 127.0.0.1:9", "start n4 at").await;
-    assert!(site.succeed("add-reader 4 127.0.0.1:9").await.contains("and no longer"));
     site.succeed(&format!("add-reader 4 {}", site.peer(4))).await;
 
     // The node that has the call is the one that ends.

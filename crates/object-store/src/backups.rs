@@ -135,6 +135,14 @@ impl Backups {
         Ok(())
     }
 
+    /// Succeeds if `backup` is gone already.
+    pub async fn delete(&self, backup: &StoredBackup) -> Result<(), Error> {
+        match self.0.store.delete(&backup.meta.location).await {
+            Err(error) if !proves_absence(&error) => Err(explain(error)),
+            _ => Ok(()),
+        }
+    }
+
     async fn find(&self, path: &Path) -> Result<Option<StoredBackup>, Error> {
         // The answer to a HEAD request would lack the error code.
         match self.0.store.get_opts(path, GetOptions::new().with_range(Some(0..1))).await {

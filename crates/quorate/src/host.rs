@@ -17,8 +17,8 @@ pub use crate::server::HttpService;
 #[cfg(feature = "http")]
 pub use crate::server::MonitoringService;
 pub use crate::server::{
-    AdminError, BackupInfo, Config, CustomPart, Founding, Host, HostBuilder, HostStatus, Init,
-    MemberChange, Operable, PartConfig, PartStatus, Tuning, verify_backup,
+    AdminError, BackupInfo, BackupSchedule, Config, CustomPart, Founding, Host, HostBuilder,
+    HostStatus, Init, MemberChange, Operable, PartConfig, PartStatus, Tuning, verify_backup,
 };
 
 /// Another name of [`Config`].

@@ -46,9 +46,9 @@ pub use crate::running::{Family, SendProtocol, TrialFrame, Trials, Verdict, list
 #[cfg(fuzzing)]
 pub use crate::server::fuzzing::decode_all;
 pub use crate::server::{
-    Access, AdminClient, Capture, Kind, Members, Opening, Operations, Part, Reader, Recovery,
-    Right, Roster, Security, Selection, ToValue, Value, check_address, client_runtime, gauge,
-    is_backup, places_for,
+    Access, AdminClient, BackupName, Capture, Kind, Members, Opening, Operations, Part, Reader,
+    Recovery, Right, Risk, Role, Roster, Security, Selection, ToValue, Value, check_address,
+    client_runtime, gauge, is_backup, places_for,
 };
 pub use quorate_wal::data_dir::Place;
 

@@ -9,14 +9,15 @@
 //! founding, init, migration give a host the identity of its cluster
 //! preamble, router, dial    route each connection to the part that it names
 //! part, opening, part_file  open a part, and give its handle access to the host
-//! catalog, survey           keep the list of parts and hosts, and exchange it with the peers
+//! catalog, survey           keep the list of parts and the record, and exchange it with the peers
 //! bootstrap, reconcile      decide when a part with an empty directory may start
 //! disks, root, stopped      find and lock the directories
 //! custom                    run the application's own cores
 //! claims                    detect the rollback of a part that has no peers
 //! tunnel, storages          run on the application's HTTP port, or on its own storage
 //! admin, status, metrics    answer operators and monitoring
-//! members, backup, restore  change the membership, and back up or restore a cluster
+//! record, changes, rejoin   agree on the hosts, and add or remove them in all parts
+//! backup, restore           back up, restore or recover a cluster
 //! ```
 
 mod admin;
@@ -25,6 +26,7 @@ mod bootstrap;
 mod budget;
 mod builder;
 mod catalog;
+mod changes;
 mod claims;
 pub(crate) mod config;
 #[cfg(test)]
@@ -40,7 +42,6 @@ pub(crate) mod fuzzing;
 #[cfg(feature = "http")]
 mod http;
 mod init;
-mod members;
 mod metrics;
 mod migration;
 #[cfg(feature = "http")]
@@ -52,6 +53,7 @@ mod part_file;
 mod preamble;
 mod private;
 mod reconcile;
+mod record;
 mod rejoin;
 mod restore;
 mod root;
@@ -72,6 +74,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::time::SystemTime;
 
 use futures::channel::mpsc::UnboundedSender;
 use futures::channel::oneshot;
@@ -83,15 +86,16 @@ use quorate_transport::rpc;
 
 use self::backup::Sessions;
 use self::context::Context;
-use self::restore::Recoveries;
+use self::restore::{Recoveries, Staged};
 use self::survey::Surveyor;
 
 pub use self::admin::{AdminClient, AdminError, Selection};
-pub use self::backup::{BackupInfo, Capture, is_backup, verify_backup};
+pub use self::backup::{BackupInfo, BackupName, BackupSchedule, Capture, is_backup, verify_backup};
 pub(crate) use self::backup::{CHUNK_BYTES, backup_of_handle};
 pub use self::budget::places_for;
 pub(crate) use self::budget::{Budget, OPEN_BYTES_MAX};
 pub use self::builder::HostBuilder;
+pub(crate) use self::changes::PartChange;
 pub use self::config::{Config, Founding, PartConfig, Tuning};
 pub use self::custom::{CustomPart, Operable};
 pub use self::dial::client_runtime;
@@ -103,9 +107,12 @@ pub use self::metrics::gauge;
 #[cfg(feature = "http")]
 pub use self::monitoring::MonitoringService;
 pub use self::opening::Opening;
-pub use self::operations::{Kind, MemberChange, Members, Operations, Roster};
+pub(crate) use self::operations::Readers;
+pub use self::operations::{Kind, MemberChange, Members, Operations, Risk, Roster};
 pub use self::part::Part;
 pub(crate) use self::part::{REFUSED, WeakPart};
+pub(crate) use self::record::Removal;
+pub use self::record::Role;
 pub use self::restore::Recovery;
 pub(crate) use self::router::NO_ADDRESS;
 pub use self::security::{Access, Right, Security};
@@ -180,6 +187,16 @@ struct Shared {
     open_changes: AtomicUsize,
     /// Serializes writes to the catalog and to the `PART` files.
     write_lock: Arc<tokio::sync::Mutex<()>>,
+    /// Held during a ballot of this host.
+    proposing: tokio::sync::Mutex<()>,
+    /// Wakes the task that finishes the changes in the record.
+    wake_steps: tokio::sync::Notify,
+    /// What the change of each host has waited for when this host last looked.
+    obstacles: Mutex<BTreeMap<NodeId, String>>,
+    /// Held during each step of a restore.
+    staged: tokio::sync::Mutex<Staged>,
+    /// The time of the last complete backup, or of the start. `None` without a schedule.
+    backed_up_at: Mutex<Option<SystemTime>>,
 }
 
 /// The parts of a host, by how far they have started.
@@ -315,16 +332,27 @@ impl Shared {
 
     /// Returns the parts that have a directory, but do not run yet.
     fn unopened_parts(&self) -> BTreeSet<String> {
+        let retired = self.context.catalog.lock().record().retired.clone();
         let Registry { stored, opening, attached, .. } = &*self.registry.lock();
-        let is_unopened = |name: &&String| !attached.contains_key(*name);
+        let is_unopened =
+            |name: &&String| !attached.contains_key(*name) && !retired.contains(*name);
         stored.keys().filter(is_unopened).chain(opening).cloned().collect()
     }
 
-    /// Tells all parts that the hosts or their addresses have changed.
+    /// Lets the unfinished changes continue, because a peer has changed.
+    fn wake_changes(&self) {
+        self.wake_steps.notify_one();
+        for attached in self.attached() {
+            attached.part.0.wake.notify_one();
+        }
+    }
+
+    /// Tells all parts that the record has changed.
     fn report_new_hosts(&self) {
         for attached in self.attached() {
             attached.part.refresh_addresses();
             attached.operations.handle_new_hosts();
+            attached.part.0.wake.notify_one();
         }
     }
 

@@ -53,7 +53,7 @@ async fn a_former_directory_stays_valid_if_the_other_one_never_took_part() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_added_again_cannot_return_to_its_directory_from_before() {
+async fn a_node_that_was_added_again_sets_its_directory_from_before_aside() {
     let site = Site::new();
     let [first, second, third] = site.start_three::<Words>().await;
     third.stop().await;
@@ -68,8 +68,10 @@ async fn a_node_that_was_added_again_cannot_return_to_its_directory_from_before(
     third.stop().await;
 
     let former = site.start::<Words>(3).await;
-    assert!(matches!(ends(former.stopped()).await, Err(StopError::Superseded)));
-    stop_all(&[first, second]).await;
+    assert!(site.part(3).join("set-aside-1").exists());
+    until_voter(&former).await;
+    write(&former, "milk").await;
+    stop_all(&[first, second, former]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

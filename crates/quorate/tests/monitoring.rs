@@ -141,7 +141,7 @@ async fn the_manual_lists_each_metric_and_the_alerts_use_no_other() {
     listed.sort();
     assert_eq!(listed, exported);
     let rules = read("examples/deploy/alerts.yml");
-    let (rules, _) = rules.split_once("name: quorate-shards").expect("the tool tests that group");
+    let (rules, _) = rules.split_once("name: quorate-hosts").expect("other tests have the rest");
     for name in names_in(rules) {
         assert!(exported.contains(&name), "{name}");
     }
@@ -221,7 +221,8 @@ async fn a_caller_at_the_wrong_port_is_told_so() {
     assert!(error.to_string().contains("for HTTP"), "{error}");
 
     let mut peer = TcpStream::connect(site.client_address(1)).await.expect("the port is open");
-    peer.write_all(b"QRTH\x02\x01\x04main\0\0\0\0\0\0\0\0").await.expect("it is connected");
+    let preamble = [&b"QRTH\x02\x01\x04main"[..], &[0; 24]].concat();
+    peer.write_all(&preamble).await.expect("it is connected");
     let mut answer = [0; 5];
     peer.read_exact(&mut answer).await.expect("the host answers");
     assert_eq!(&answer, b"QRTH\x05");

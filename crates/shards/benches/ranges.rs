@@ -96,7 +96,7 @@ async fn wait_until(nodes: &[Node], count: fn(ShardCounts) -> u64, total: u32) -
     for _ in 0..600 {
         let statuses = try_join_all(nodes.iter().map(Node::status)).await?;
         if statuses.iter().filter_map(|status| status.shards).map(count).sum::<u64>()
-            == total.into()
+            == u64::from(total)
         {
             return Ok(());
         }

@@ -220,8 +220,8 @@ impl<S: Machine> Shards<S> {
     }
 
     /// Moves all replicas away from `node`, which may be down, and waits without a time limit. The
-    /// node then stops, and its id cannot be used again. Enough nodes for the replicas of a range
-    /// must remain, and its ranges need their quorums.
+    /// node then stops, and can be added again after a restart. Enough nodes for the replicas of a
+    /// range must remain, and its ranges need their quorums.
     pub async fn remove(&self, node: NodeId) -> Result<(), ClientError> {
         match self.running.backend.change(node, None).await {
             Err(ClientError::Unknown) if node == self.node().setup.config.node => {

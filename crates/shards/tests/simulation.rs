@@ -8,6 +8,7 @@ mod forks;
 #[path = "../../quorate/tests/simulation/hurry.rs"]
 mod hurry;
 mod laws;
+mod members;
 mod memory;
 mod merges;
 mod moves;

@@ -198,7 +198,8 @@ impl Tls {
     /// | [`Server`](crate::rpc::Server) | no name; **its service must check the [`names`]** |
     ///
     /// The names are subject alternative names, and are never resolved. Case does not matter.
-    /// Wildcards never match, and the common name does not count.
+    /// Wildcards never match, and the common name does not count. Nodes can share one certificate
+    /// that has both `any-node.DOMAIN` and `*.DOMAIN`. The wildcard only satisfies rustls.
     ///
     /// # Errors
     ///

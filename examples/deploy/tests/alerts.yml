@@ -93,3 +93,23 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateJobsWait"}', value: 1}
           - {labels: '{alertname="QuorateDeadLetters"}', value: 1}
+
+  - name: old backups are reported
+    interval: 1m
+    input_series:
+      - series: 'quorate_has_leader{job="poll",instance="n1"}'
+        values: 1x240
+      - series: 'quorate_postgres_is_reachable{job="orders",instance="a"}'
+        values: 1x240
+      - series: 'quorate_host_backup_age_seconds{job="poll",instance="n1"}'
+        values: 0+60x240
+      - series: 'quorate_host_backup_interval_seconds{job="poll",instance="n1"}'
+        values: 3600x240
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 170m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 190m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupOld"}', value: 1}

@@ -15,6 +15,10 @@ impl TwoPhaseCommit {
         self.counters.applied..=self.counters.commit
     }
 
+    pub(crate) fn coordinated_count(&self) -> usize {
+        self.transactions.len()
+    }
+
     /// Returns whether this node coordinates `id`, and lacks a vote or an acknowledgement.
     pub(crate) fn is_coordinating(&self, id: TransactionId) -> bool {
         self.transactions.contains_key(&id)

@@ -32,6 +32,8 @@ pub(crate) enum Fault {
     SwapDirectories,
     /// Adds a member with a new id, and removes another one.
     ReplaceMember,
+    /// Two operators remove hosts at once, through a host that dies. One of those then returns.
+    InterruptRemovals,
     /// Makes the survivor the leader, so that the leaks of a leader show.
     Transfer,
     Backup,
@@ -64,7 +66,7 @@ impl Fault {
         match target {
             Target::Node => faults.extend([Self::Transfer, Self::Backup]),
             Target::Shards => {}
-            Target::Host => faults.push(Self::Transfer),
+            Target::Host => faults.extend([Self::Transfer, Self::InterruptRemovals]),
         }
         faults
     }
@@ -105,6 +107,7 @@ impl Injector<'_> {
                 self.add_member().await?;
                 self.remove_member(victim).await?;
             }
+            Fault::InterruptRemovals => self.interrupt_removals(victim).await?,
             Fault::Transfer => self.transfer(victim).await?,
             Fault::Backup => backup::take_and_restore(self.cluster, self.load, victim).await?,
         }
@@ -125,6 +128,7 @@ impl Injector<'_> {
             | Fault::RollBack
             | Fault::DeleteLog
             | Fault::CorruptLog
+            | Fault::InterruptRemovals
             | Fault::ReplaceMember => self.members_except(&[SURVIVOR, VETERAN]),
         };
         Ok(vec![random::choose(&mut self.random, &candidates)])
@@ -177,7 +181,7 @@ impl Injector<'_> {
         self.maybe_interrupt(node).await
     }
 
-    async fn add_member(&mut self) -> Outcome<()> {
+    async fn add_member(&mut self) -> Outcome<NodeId> {
         let site = self.cluster.site.clone();
         let members = self.cluster.client_addresses(&self.cluster.members());
         let node = self.cluster.enroll();
@@ -190,7 +194,42 @@ impl Injector<'_> {
         let interrupted = random::choose(&mut self.random, &[node, VETERAN]);
         let (_, restarted) = tokio::join!(add(), self.maybe_interrupt(interrupted));
         restarted?;
-        self.cluster.retry("a new member", async |_: &Cluster| add().await).await
+        self.cluster.retry("a new member", async |_: &Cluster| add().await).await?;
+        Ok(node)
+    }
+
+    async fn interrupt_removals(&mut self, returning: NodeId) -> Outcome<()> {
+        let newcomer = self.add_member().await?;
+        let site = self.cluster.site.clone();
+        let veteran = self.cluster.client_addresses(&[VETERAN]);
+        let remove =
+            async |node: NodeId| site.operate(&veteran, &["remove", &node.0.to_string()]).await;
+        let (_, _, crashed) = tokio::join!(remove(returning), remove(newcomer), async {
+            self.pause(RECOVERY).await;
+            self.crash(&[VETERAN]).await
+        });
+        crashed?;
+
+        // No command is repeated before each change that has begun has ended.
+        let is_settled = async |_: &Cluster| site.operate(&veteran, &["status"]).await;
+        self.cluster.retry("the end of the removals", is_settled).await?;
+        for node in [returning, newcomer] {
+            self.cluster.retry("a removal", async |_: &Cluster| remove(node).await).await?;
+        }
+        self.cluster.kill(&[returning, newcomer])?;
+        self.cluster.forget(newcomer)?;
+
+        self.cluster.start(returning)?;
+        let id = returning.0.to_string();
+        let address = self.cluster.peer_address(returning).to_string();
+        let add = async |_: &Cluster| site.operate(&veteran, &["add", &id, &address]).await;
+        self.cluster.retry("the return of a member", add).await?;
+
+        // The files of each former membership would count as a leak.
+        for directory in site.raft_directories(returning) {
+            fs::remove_dir_all(directory.join("set-aside-1"))?;
+        }
+        Ok(())
     }
 
     /// Removes a member that runs and must then stop, or one that has failed for good.
@@ -273,6 +312,7 @@ impl fmt::Display for Fault {
             Self::CorruptLog => "corrupt a log",
             Self::SwapDirectories => "swap two directories",
             Self::ReplaceMember => "replace a member",
+            Self::InterruptRemovals => "interrupt two removals",
             Self::Transfer => "transfer the leadership",
             Self::Backup => "back up and restore",
         })

@@ -81,11 +81,12 @@ impl Site {
     ) -> Outcome<()> {
         let addresses = Vec::from_iter(addresses.iter().map(SocketAddr::to_string));
         let tls = self.tls(&Right::Admin.to_string()).as_ref().map(table_of).unwrap_or_default();
-        let settings = self.root.join("client.toml");
+        // Two operators may work at once.
+        let settings = tempfile::NamedTempFile::new_in(&self.root)?;
         fs::write(&settings, format!("addresses = {addresses:?}\n{tls}"))?;
 
         let mut command = tool()?;
-        command.args(arguments).arg("--config").arg(settings);
+        command.args(arguments).arg("--config").arg(settings.path());
         tokio::task::spawn_blocking(move || succeed(&mut command)).await?
     }
 

@@ -25,6 +25,7 @@ struct Tee<A, B>(A, B);
 impl Hosts {
     pub(crate) async fn backup(mut self, file: &Path, is_forced: bool) -> Outcome {
         self.selection.is_forced = is_forced;
+        self.selection.skips_silent_hosts = true;
         if is_pipe(file) {
             return Ok(report("wrote", self.write_verified(io::stdout()).await?));
         }
@@ -53,16 +54,13 @@ impl Hosts {
     /// Takes a backup into a temporary file.
     pub(crate) async fn spool(mut self, is_forced: bool) -> Outcome<Spooled> {
         self.selection.is_forced = is_forced;
+        self.selection.skips_silent_hosts = true;
         let file = temporary_file()?;
         let info = self.write_verified(&file).await?;
 
-        Ok(Spooled {
-            file,
-            time: info.time,
-            cluster: format!("{:016x}", info.identity.unwrap_or_default()),
-            has_omissions: !info.omissions.is_empty() || !self.selection.parts.is_empty(),
-            report: report("saved", info),
-        })
+        let is_subset =
+            !self.selection.parts.is_empty() || (is_forced && !info.omissions.is_empty());
+        Ok(Spooled { file, is_subset, report: report("saved", info.clone()), info })
     }
 
     /// Checks the backup while it is written, because a pipe cannot be read again.

@@ -21,6 +21,12 @@ impl Hosts {
         problems.extend(overview.warnings());
         let mut report = overview.report(problems);
 
+        // A forced removal is no problem that an operator could still fix.
+        let losses = overview.hosts().next().map(|host| host.losses.clone()).unwrap_or_default();
+        for loss in &losses {
+            report.text = format!("{}\ngiven up with {loss}", report.text.trim_end());
+        }
+
         // Each part with Raft gets a table of its own, with the roles and the lags.
         let parts = overview.parts().into_iter().map(|(_, part)| part);
         let with_raft = parts.filter(|part| RAFT_KINDS.contains(&&*part.kind));
@@ -47,7 +53,7 @@ impl Hosts {
         let own = overview.0.get(&node).ok_or_else(|| format!("{node} is not a member"))?;
         let own = own.as_ref().map_err(|why| format!("{node} does not answer: {why}"))?;
 
-        let parts = own.parts.iter().filter(|part| part.members.contains(&node));
+        let parts = own.parts.iter().filter(|it| it.members.contains(&node) && !it.awaits_upgrade);
         let objections = try_join_all(parts.map(async |part| {
             let objection = if RAFT_KINDS.contains(&&*part.kind) {
                 can_stop::objection(&self.config_of(part), node).await?
@@ -138,10 +144,11 @@ impl Overview {
             }
         }
 
-        let parts = self.parts().into_iter();
+        let parts = self.parts().into_iter().filter(|(_, part)| !part.awaits_upgrade);
         let unready = parts
             .filter_map(|(node, it)| Some((node, format!("{}: {}", it.name, it.reason.as_ref()?))));
         failures.extend(group(unready));
+        failures.extend(group(self.hosts().filter_map(|it| Some((it.node, it.reason.clone()?)))));
         failures
     }
 
@@ -159,7 +166,11 @@ impl Overview {
             for line in lines(&host.unreachable, &host.warnings) {
                 all.push((host.node, line));
             }
+            all.extend(host.changes.iter().map(|change| (host.node, change.clone())));
             for part in &host.parts {
+                let awaited = part.reason.iter().filter(|_| part.awaits_upgrade);
+                all.extend(awaited.map(|reason| (host.node, format!("{}: {reason}", part.name))));
+
                 // The failures already have the reason of a part that is not ready.
                 let mut warnings = part.warnings.clone();
                 warnings.retain(|warning| part.reason.as_ref() != Some(warning));

@@ -10,6 +10,7 @@ use quorate_membership::{Change, Cluster};
 
 use super::members::{self, Listing, Members};
 use super::{Replicated, service};
+use crate::server::{PartChange, Role};
 
 impl Replicated {
     /// Adds each member of `cluster` that has also called this method, with the same
@@ -68,12 +69,10 @@ impl Replicated {
             (!service.is_outsider).then_some(removed)
         });
         let removed = removed.await?.ok_or_else(|| RequestError::not_ready("it is no member"))?;
-        if removed.contains(&NodeId(node)) {
+        let is_staying = !self.running.environment().part().is_dropping(NodeId(node));
+        if removed.contains(&NodeId(node)) || !is_staying {
             return Ok(());
         }
-
-        let part = self.running.environment().part();
-        part.list_host(NodeId(node), address).await?;
 
         let listing = Listing::Added(address.to_owned());
         let change = move |members: &mut Members| {
@@ -85,7 +84,14 @@ impl Replicated {
         let written = service::write(&self.running, |core, now, _| {
             core.write_named(now, Timestamp::MIN, members::NAME, change)
         });
-        written.await
+        // After each start, a node reads the announcements of all members again.
+        let known = self.running.environment().part().hosts().remove(&NodeId(node));
+        if known.is_some_and(|known| known == address) {
+            return written.await;
+        }
+        let address = address.to_owned();
+        let change = PartChange::Add { node: NodeId(node), address, role: Role::Voter };
+        self.record_change(change, written).await
     }
 }
 

@@ -1,18 +1,20 @@
 //! Named values as a part of a host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _, ready};
 use quorate_core::{NodeId, RequestError};
-use quorate_crdt::Timestamp;
 use quorate_transport::directory::StartError;
 
+use super::Replicated;
+use super::members::Listing;
 use super::service::{self, Core, Service};
 use super::waiters::{self, Wait};
-use super::{Replicated, members};
 use crate::running::{CoreConfig, Family};
-use crate::server::{Host, Kind, MemberChange, Members, PartStatus, Value, gauge};
+use crate::server::{
+    Host, Kind, MemberChange, Members, Part, PartStatus, Readers, Risk, Role, Value, gauge,
+};
 
 impl Replicated {
     /// Starts a node as the part `name` of `host`. A later host keeps its writes to itself until a
@@ -40,7 +42,12 @@ impl Replicated {
         name: &str,
         tune: impl FnOnce(&mut quorate_crdt::Config),
     ) -> Result<Self, StartError> {
-        let kind = Kind { is_local_first: true, ..Kind::new("replicated", Members::Managed) };
+        let kind = Kind {
+            is_local_first: true,
+            needs_all_founders: false,
+            readers: Readers::AsMembers,
+            ..Kind::new("replicated", Members::Managed)
+        };
         let opening = host.open_part(name, kind).await?;
         let mut table = opening.part().settings();
         let config = CoreConfig::of_part(opening.part(), &mut table)?;
@@ -81,80 +88,27 @@ pub(super) fn configured_members(config: &CoreConfig, is_empty: bool) -> BTreeMa
 struct ReplicatedPart(Replicated);
 
 impl ReplicatedPart {
-    async fn apply(&self, change: MemberChange) -> Result<(), RequestError> {
-        let members = self.0.members().await?;
-        match change {
-            MemberChange::Add { node, address } => {
-                // The hosts store a new address themselves.
-                if !members.contains_key(&node) {
-                    self.0.add_member(node, address).await?;
-                }
-                self.fill(node).await
-            }
-            MemberChange::Remove { node, is_forced } if members.contains_key(&node) => {
-                if !is_forced && node != self.0.status().node {
-                    self.catch_up_with(node).await?;
-                }
-                self.0.remove_member(node).await
-            }
-            // The request is a repeat.
-            MemberChange::Remove { .. } => Ok(()),
-        }
-    }
-
-    /// Waits until `peer` has all changes that this node has now, unless it stays unreachable.
-    async fn fill(&self, peer: NodeId) -> Result<(), RequestError> {
-        let running = &self.0.running;
-        let seen = running.with(|core, _, _| core.seen()).await?;
-        loop {
-            let seen = seen.clone();
-            let filled = Wait::until(move |core, _| !core.is_lacking(peer, &seen));
-            if waiters::wait(running, |_, _, _| filled.at_most(CATCH_UP_TIMEOUT)).await? {
-                return Ok(());
-            }
-            if let Some(reason) = running.status().unreachable.get(&peer) {
-                return Err(RequestError::unknown(format!("{peer} gets no values: {reason}")));
-            }
-        }
-    }
-
-    /// Waits until a peer has the last writes of this node.
-    async fn flush_if_leaving(&self) -> Result<(), RequestError> {
-        let running = &self.0.running;
-        if running.at_once(|_, service| service.is_leaving).await != Ok(true) {
-            return Ok(());
-        }
-
-        let flushed = running.runtime().within(CATCH_UP_TIMEOUT, self.0.flush()).await;
-        flushed.ok_or_else(|| {
-            RequestError::refused("no peer takes its last writes: start one, or use force")
-        })?
-    }
-
-    /// Waits until this node has all changes of `peer`.
-    async fn catch_up_with(&self, peer: NodeId) -> Result<(), RequestError> {
-        let tcp = self.0.running.environment().tcp().clone();
-        let caught_up = Wait::until(move |core, _| {
-            tcp.is_connected(peer) && !core.peers_ahead().contains(&peer)
-        });
-        if waiters::wait(&self.0.running, |_, _, _| caught_up.at_most(CATCH_UP_TIMEOUT)).await? {
-            return Ok(());
-        }
-        Err(RequestError::refused(format!(
-            "{peer} may have the only copy of some writes: run it without load, or use force"
-        )))
+    /// Waits until a host that stays has all changes of this node. Returns whether one has.
+    async fn hand_over(&self, staying: BTreeSet<NodeId>) -> Result<bool, RequestError> {
+        waiters::wait(&self.0.running, |core, service, now| {
+            core.flush(now);
+            let seen = core.seen();
+            let heirs =
+                Vec::from_iter(staying.into_iter().filter(|it| service.members.contains_key(it)));
+            let has_heir =
+                move |core: &Core, _: &Service| heirs.iter().any(|it| !core.is_lacking(*it, &seen));
+            Wait::until(has_heir).at_most(HAND_OVER_WITHIN)
+        })
+        .await
     }
 }
 
 impl Family<Core, Service> for ReplicatedPart {
-    const ACKNOWLEDGES_ALONE: bool = true;
-
     fn describe(core: &mut Core, service: &mut Service, status: &mut PartStatus) {
         status.summary = format!("{} keys and elements", core.value().key_count());
         if let Err(RequestError::NotReady { reason } | RequestError::Refused { reason }) =
-            service.check_writable()
+            service.check_member()
         {
-            status.members.remove(&service.config.node);
             status.set_unready(reason);
         }
 
@@ -171,33 +125,44 @@ impl Family<Core, Service> for ReplicatedPart {
             + &gauge("replicated_peers_ahead", "Peers whose changes may be missing here", ahead)
     }
 
-    fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async { self.apply(change).await.map_err(|error| error.to_string()) })
+    fn set_draining(_: &mut Core, service: &mut Service, is_draining: bool) {
+        service.is_leaving = is_draining;
     }
 
-    fn learn_member(&self, node: NodeId, address: String) -> BoxFuture<'_, ()> {
-        // The node may then connect. With the least timestamp, any other listing wins, including a
-        // removal.
-        let found = BTreeMap::from([(node, address)]);
-        let written = service::write(&self.0.running, move |core, now, _| {
-            let list = |listed: &mut _| members::list_configured(listed, &found);
-            core.write_named(now, Timestamp::MIN, members::NAME, list)
+    fn drain(&self, part: &Part) -> BoxFuture<'_, Risk> {
+        let staying = part.staying_hosts();
+        Box::pin(async {
+            let is_empty = self.0.running.at_once(|core, _| service::is_empty(core)).await;
+            if is_empty == Ok(true) {
+                return Risk::Safe;
+            }
+            match self.hand_over(staying).await {
+                Ok(true) => Risk::Safe,
+                Ok(false) => Risk::Loss("no host that stays has its last writes".to_owned()),
+                Err(error) => Risk::Unsure(error.to_string()),
+            }
+        })
+    }
+
+    fn loss_without(&self, _: &Part, node: NodeId, has_drained: bool) -> BoxFuture<'_, Risk> {
+        let loss = format!("{node} may have the only copy of some writes: start it with this part");
+        ready(if has_drained { Risk::Safe } else { Risk::Loss(loss) }).boxed()
+    }
+
+    fn members(&self) -> BoxFuture<'_, Option<BTreeMap<NodeId, Role>>> {
+        let members = self.0.running.at_once(|_, service| {
+            let members = service.members.keys().map(|node| (*node, Role::Voter));
+            (!service.is_outsider).then(|| members.collect())
         });
-        // After a failure, the host calls again.
-        Box::pin(async { _ = written.await })
+        members.map(|members| members.ok().flatten()).boxed()
     }
 
-    fn prepare_removal(_: &mut Core, service: &mut Service) -> Result<(), String> {
-        service.is_leaving = !service.is_removed() && !service.is_outsider;
-        Ok(())
-    }
-
-    fn hand_over(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async { self.flush_if_leaving().await.map_err(|error| error.to_string()) })
-    }
-
-    fn cancel_removal(_: &mut Core, service: &mut Service) {
-        service.is_leaving = false;
+    fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
+        let listed = match change {
+            MemberChange::Add { node, address } => self.0.list(node, Listing::Added(address)),
+            MemberChange::Remove { node, .. } => self.0.list(node, Listing::Removed),
+        };
+        listed.map(|outcome| outcome.map_err(|error| error.to_string())).boxed()
     }
 
     fn handle_new_hosts(&self) {
@@ -207,4 +172,4 @@ impl Family<Core, Service> for ReplicatedPart {
 }
 
 /// Many times the default `sync_interval`.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+const HAND_OVER_WITHIN: Duration = Duration::from_secs(5);

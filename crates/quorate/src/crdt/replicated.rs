@@ -14,7 +14,7 @@ use super::service::{self, Core, Node, Service};
 use super::waiters::{self, Wait};
 use super::{Value, value};
 use crate::running::{CoreConfig, Running, Status, Verdict};
-use crate::server::{Config, Host};
+use crate::server::{Config, Host, PartChange, Removal, Role};
 
 /// A node that replicates any number of named CRDTs among its peers. Cheap to clone.
 ///
@@ -263,7 +263,9 @@ impl Replicated {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] if the address is malformed, and as for [`Value::write`].
+    /// [`RequestError::Refused`] if the address is malformed, and as for [`Value::write`]. Without
+    /// a majority of the hosts, the call takes 10 s longer, and fails with `NotReady` if the hosts
+    /// have other parts too.
     pub async fn add_member(
         &self,
         node: NodeId,
@@ -271,9 +273,8 @@ impl Replicated {
     ) -> Result<(), RequestError> {
         let address = address.to_string();
         self.check_address(&address)?;
-        let part = self.running.environment().part();
-        part.list_host(node, &address).await?;
-        self.list(node, Listing::Added(address)).await
+        let change = PartChange::Add { node, address: address.clone(), role: Role::Voter };
+        self.record_change(change, self.list(node, Listing::Added(address))).await
     }
 
     /// Removes a member permanently, at all nodes, even if their configurations still list it.
@@ -284,14 +285,14 @@ impl Replicated {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] for this node or an unknown one, and as for [`Value::write`].
+    /// [`RequestError::Refused`] for this node or an unknown one, and as for
+    /// [`add_member`](Self::add_member).
     pub async fn remove_member(&self, node: NodeId) -> Result<(), RequestError> {
         if node == self.status().node {
             return Err(RequestError::refused("a node cannot remove itself: ask another member"));
         }
-        self.list(node, Listing::Removed).await?;
-        self.running.environment().part().unlist_host(node).await;
-        Ok(())
+        let change = PartChange::Remove { node, removal: Removal::Forced };
+        self.record_change(change, self.list(node, Listing::Removed)).await
     }
 
     /// Returns the id under which `node` writes, once it is known. A
@@ -352,7 +353,16 @@ impl Replicated {
         self.running.environment().part().check_address(address).map_err(RequestError::refused)
     }
 
-    async fn list(&self, node: NodeId, listing: Listing) -> Result<(), RequestError> {
+    pub(super) async fn record_change(
+        &self,
+        change: PartChange,
+        changing: impl Future<Output = Result<(), RequestError>>,
+    ) -> Result<(), RequestError> {
+        let part = self.running.environment().part();
+        part.record_change(change, changing, std::convert::identity).await
+    }
+
+    pub(super) async fn list(&self, node: NodeId, listing: Listing) -> Result<(), RequestError> {
         let change = move |members: &mut Members| match members.get(&node.0) {
             None if listing == Listing::Removed => {
                 Err(RequestError::refused(format!("{node} is not a member")))

@@ -30,7 +30,8 @@ pub(super) struct Service {
     configured: Option<BTreeMap<NodeId, String>>,
     /// Whether this is a new host that no member has added. `members` has all hosts meanwhile.
     pub(super) is_outsider: bool,
-    /// Whether the node has started without values, and has not caught up with any peer since.
+    /// Whether the node has started without values or as an outsider, and has not caught up with
+    /// any peer since.
     pub(super) is_rebuilding: bool,
     /// Whether its host is being removed, so that no peer would take further writes.
     pub(super) is_leaving: bool,
@@ -88,6 +89,11 @@ pub(super) async fn read<R: Send + 'static>(
     node.with(|core, service, _| read(core, service)).await
 }
 
+/// Returns whether the node has no value but the list of members.
+pub(super) fn is_empty(core: &Core) -> bool {
+    core.value().names("").iter().all(|name| name == members::NAME)
+}
+
 /// Runs the compatibility checks of the writes of this node.
 pub(super) async fn keep_asking(node: Node, mut queue: mpsc::UnboundedReceiver<Questions>) {
     node.environment().trials().wait_for_first_dials().await;
@@ -139,7 +145,7 @@ impl Service {
         }
         let copy_timeout = settings.copy_timeout;
         let mut core = Core::new(settings, records, seed, now);
-        let is_empty = core.value().names("").iter().all(|name| name == members::NAME);
+        let is_empty = is_empty(&core);
         let configured = Some(part::configured_members(&config, is_empty));
         let mut service = Self {
             config,
@@ -268,6 +274,15 @@ impl Service {
     }
 
     pub(super) fn check_writable(&self) -> Result<(), RequestError> {
+        self.check_member()?;
+        if self.is_leaving {
+            return Err(RequestError::refused(LEAVING));
+        }
+        Ok(())
+    }
+
+    /// Fails unless this node can store changes, and its peers take them.
+    pub(super) fn check_member(&self) -> Result<(), RequestError> {
         if self.is_disk_full {
             // The driver reports each log that refuses writes as a full disk.
             self.environment.check_log()?;
@@ -282,9 +297,6 @@ impl Service {
         if self.is_removed() {
             self.environment.save_rejection();
             return Err(RequestError::refused(REMOVED));
-        }
-        if self.is_leaving {
-            return Err(RequestError::refused(LEAVING));
         }
         Ok(())
     }
@@ -322,6 +334,7 @@ impl Service {
         let part = &self.config.part;
         self.is_outsider = !members.contains_key(&part.node()) && !removed.contains(&part.node());
         if self.is_outsider {
+            self.is_rebuilding = true;
             // Any host may be the member that brings the list.
             members.extend(part.hosts());
         }
@@ -382,7 +395,7 @@ impl Application<Core> for Service {
 const REMOVED: &str =
     "this node was removed: add it again with `add_member` or `quorate add`, or use a new id";
 
-const LEAVING: &str = "this host is being removed, or was removed: stop it \
-                       once `remove` has succeeded, or add it again";
+const LEAVING: &str =
+    "this host is being removed, was removed, or is beyond `replicas`: use another one";
 
 const DISK_FULL: &str = "the disk is full, so the change is lost if the node stops meanwhile";

@@ -99,6 +99,12 @@ pub enum WriteError {
         /// The mistake.
         reason: String,
     },
+    /// The hosts have refused a change of the members, which has not begun.
+    #[error("the members stay as they are: {reason}")]
+    NotChanged {
+        /// The obstacle and the remedy.
+        reason: String,
+    },
     /// The leader is not the one that [`transfer`](crate::Node::transfer) has asked for.
     #[error("the leadership has not moved: {reason}")]
     NotTransferred {
@@ -280,7 +286,7 @@ pub enum StopError {
         message: String,
     },
     /// The cluster has removed this node.
-    #[error("the cluster has removed this node: `add` it again; a sharded one needs a new id")]
+    #[error("the cluster has removed this node: restart it, and `add` it again")]
     Removed,
     /// [`recover_alone`](crate::recover_alone) has replaced the cluster of this node. Every further
     /// start ends in the same way. Empty the directory, and add the node to the new cluster. If

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use quorate_consensus::Index;
-use quorate_core::NodeId;
+use quorate_core::{NodeId, RequestError};
 
 use super::{Resources, Ticket};
 use crate::engine::admin::backup::{Backup, BackupError, sharded_backup};
@@ -17,7 +17,9 @@ use crate::engine::config::NodeConfig;
 use crate::engine::node::dispatcher::Progress;
 use crate::engine::protocol::batch::{Batch, BatchAnswers};
 use crate::engine::protocol::calls::{Answer, Call, Operation};
+use crate::engine::protocol::entry::Member;
 use crate::engine::server::service::{Authorizer, Backend, ClientService, value_of};
+use crate::server::{PartChange, Removal, Role};
 use crate::{ClientError, Health, ReadError, Status, StopError};
 
 /// The work of a sharded node. Commands, queries and answers have its own formats.
@@ -41,8 +43,8 @@ pub trait Ranges: Clone + Send + Sync + 'static {
         patience: Duration,
     ) -> impl Future<Output = Result<Bytes, ClientError>> + Send;
 
-    /// Refuses the addition or removal of `node` if that is bound to fail. Changes nothing.
-    fn check_change(&self, node: NodeId, is_added: bool) -> BoxFuture<'_, Result<(), ClientError>>;
+    /// Refuses the removal of `node` if that is bound to fail. Changes nothing.
+    fn check_removal(&self, node: NodeId) -> BoxFuture<'_, Result<(), ClientError>>;
 
     /// Adds `node`, or removes it if there is no address.
     fn change(
@@ -118,18 +120,21 @@ impl<R: Ranges> Sharded<R> {
 
     pub async fn change(&self, node: NodeId, address: Option<String>) -> Result<(), ClientError> {
         let part = self.resources.config.part();
-        let is_removal = address.is_none();
-        // The ranges explain a malformed address.
-        if let Some(address) = address.as_ref().filter(|it| part.check_address(it).is_ok()) {
-            let listed = part.list_host(node, address).await;
-            listed.map_err(|error| ClientError::Refused { reason: error.to_string() })?;
-        }
+        let change = match address.clone() {
+            None => PartChange::Remove { node, removal: Removal::Safe },
+            Some(address) if part.check_address(&address).is_ok() => {
+                PartChange::Add { node, address, role: Role::Voter }
+            }
+            // The ranges explain a malformed address.
+            Some(_) => return self.count(Kind::Change, self.ranges.change(node, address).await),
+        };
 
-        self.count(Kind::Change, self.ranges.change(node, address).await)?;
-        if is_removal {
-            part.unlist_host(node).await;
-        }
-        Ok(())
+        let convert = |error| match error {
+            RequestError::Unknown { .. } => ClientError::Unknown,
+            other => ClientError::Refused { reason: other.to_string() },
+        };
+        let changing = part.record_change(change, self.ranges.change(node, address), convert);
+        self.count(Kind::Change, changing.await)
     }
 
     pub async fn backup(&self) -> Result<Backup, BackupError> {
@@ -214,8 +219,12 @@ impl<R: Ranges> Backend for Sharded<R> {
         }
     }
 
-    fn check_change(&self, node: NodeId, is_added: bool) -> BoxFuture<'_, Result<(), ClientError>> {
-        self.ranges.check_change(node, is_added)
+    fn apply_change(&self, member: Member, _: bool) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(self.ranges.change(member.node, member.is_added.then_some(member.address)))
+    }
+
+    fn check_removal(&self, node: NodeId) -> BoxFuture<'_, Result<(), ClientError>> {
+        self.ranges.check_removal(node)
     }
 
     async fn status(&self) -> Result<Status, ReadError> {

@@ -12,7 +12,8 @@ use quorate_transport::directory::StartError;
 
 use super::task::{HostedMember, member_address};
 use crate::running::{CoreConfig, listen};
-use crate::server::{Host, Kind, Members, Operations, PartStatus, Value, gauge};
+use crate::server::{Host, Kind, Members, Operations, PartStatus, Risk, Value, gauge};
+use quorate_core::NodeId;
 
 impl host::ClusterHost<crate::host::Marker> for Host {
     type Error = StartError;
@@ -104,6 +105,15 @@ impl Operations for ClusterPart {
     fn metrics(&self) -> BoxFuture<'_, String> {
         let up = self.member.agent.member_count();
         ready(gauge("cluster_members_up", "Members that are alive or suspect", up as u64)).boxed()
+    }
+
+    /// The keys of a member describe that member, and end with it.
+    fn drain(&self) -> BoxFuture<'_, Risk> {
+        ready(Risk::Safe).boxed()
+    }
+
+    fn loss_without(&self, _: NodeId, _: bool) -> BoxFuture<'_, Risk> {
+        ready(Risk::Safe).boxed()
     }
 
     fn handle_new_hosts(&self) {

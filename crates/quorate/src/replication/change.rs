@@ -8,7 +8,7 @@ use quorate_core::{NodeId, RequestError};
 use tokio::sync::{Mutex, oneshot};
 
 use crate::running::{Environment, Running};
-use crate::server::Part;
+use crate::server::{Part, PartChange, Removal, Role};
 
 /// A change of the members.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,6 +44,13 @@ impl Change {
         part.check_address(&address).map_err(RequestError::refused)?;
         Ok(Self::Add { node, address })
     }
+
+    pub(super) fn to_record(&self, removal: Removal) -> PartChange {
+        match self.clone() {
+            Self::Add { node, address } => PartChange::Add { node, address, role: Role::Voter },
+            Self::Remove(node) => PartChange::Remove { node, removal },
+        }
+    }
 }
 
 impl Membership {
@@ -62,9 +69,6 @@ impl Membership {
                 Some(format!("{node} is not a member"))
             }
             Change::Remove(_) => None,
-            Change::Add { node, .. } if removed.contains(node) => {
-                Some(format!("{node} was removed: use a new id and an empty directory"))
-            }
             Change::Add { node, address } => {
                 // Either the id has another address, or the address has another id.
                 let (peer, known) =
@@ -87,6 +91,7 @@ impl Membership {
         environment.set_candidate(candidate);
 
         let mut guests = self.removed;
+        guests.retain(|node| Some(*node) != candidate);
         if guests.contains(&self.node) {
             guests.extend(std::mem::take(&mut peers).into_keys());
         }
@@ -97,10 +102,11 @@ impl Membership {
 
 /// Runs a change on the node's runtime, which has timers and cleans up after a caller that has
 /// dropped its future. Changes take turns, because a node probes one candidate at a time.
+/// `to_record` is `None` if the record of the hosts has the change already.
 pub(super) async fn run_detached<P, A, F>(
     running: &Running<P, A>,
     changing: &Arc<Mutex<()>>,
-    change: Change,
+    to_record: Option<PartChange>,
     run: impl FnOnce(Running<P, A>) -> F,
 ) -> Result<(), RequestError>
 where
@@ -112,7 +118,7 @@ where
     running.spawn(|running| {
         let changing = run(running);
         async move {
-            let outcome = with_host(&part, change, changing).await;
+            let outcome = with_record(&part, to_record, changing).await;
             drop(turn);
             _ = sender.send(outcome);
         }
@@ -120,33 +126,32 @@ where
     outcome.await.map_err(|_| RequestError::unknown("the replica has stopped"))?
 }
 
-/// Runs `changing`, and keeps the hosts in step with it.
-async fn with_host(
+/// Runs `changing`, and keeps the record of the hosts in step with it.
+async fn with_record(
     part: &Part,
-    change: Change,
+    change: Option<PartChange>,
     changing: impl Future<Output = Result<(), RequestError>>,
 ) -> Result<(), RequestError> {
-    match change {
+    let Some(mut change) = change else { return changing.await };
+    let mut newcomer = None;
+    if let PartChange::Add { node, address, .. } = &mut change {
         // A known host keeps its address, because the change may be refused.
-        Change::Add { node, .. } if part.hosts().contains_key(&node) => changing.await,
-        Change::Add { node, address } => {
-            part.list_host(node, &address).await?;
-
-            let mut outcome = changing.await;
-            if let Err(RequestError::Refused { reason }) = &mut outcome {
-                if let Some(cause) = part.why_unreachable(node) {
-                    *reason = format!("{reason} ({cause})");
-                }
-                part.unlist_host(node).await;
-            }
-            outcome
-        }
-        Change::Remove(node) => {
-            changing.await?;
-            part.unlist_host(node).await;
-            Ok(())
+        match part.hosts().remove(node) {
+            Some(known) => *address = known,
+            None => newcomer = Some(*node),
         }
     }
+
+    let explained = async {
+        let mut outcome = changing.await;
+        if let Err(RequestError::Refused { reason }) = &mut outcome
+            && let Some(cause) = newcomer.and_then(|node| part.why_unreachable(node))
+        {
+            *reason = format!("{reason} ({cause})");
+        }
+        outcome
+    };
+    part.record_change(change, explained, std::convert::identity).await
 }
 
 /// A failure after the first step may have left a part of the change in effect.

@@ -6,6 +6,7 @@ use quorate_core::{NodeId, RequestError, Timer as _};
 
 use super::Replica;
 use super::change::{self, Change, PROBE_INTERVAL, START_NEW_NODE, unfinished};
+use crate::server::{PartChange, Removal};
 
 /// The condition that ends a series of probes.
 #[derive(Clone, Copy, PartialEq)]
@@ -26,7 +27,7 @@ impl Replica {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] for an address or a removed id that cannot be
+    /// [`RequestError::Refused`] for an address that cannot be
     /// used, or a 17th member, and unless the node answers at `address` and a majority of the
     /// future members answers. Nothing has changed then.
     ///
@@ -56,13 +57,14 @@ impl Replica {
         node: NodeId,
         address: impl ToString,
     ) -> Result<(), RequestError> {
-        self.change(Change::add(self.running.environment().part(), node, address.to_string())?)
-            .await?;
+        let change = Change::add(self.running.environment().part(), node, address.to_string())?;
+        self.change(Some(change.to_record(Removal::Safe)), change).await?;
         self.wait_for(move |view| view.roles.as_ref()?.in_sync.get(&node).map(drop)).await
     }
 
-    /// Removes a member for good, whether it runs or not. Call it at another member, and switch the
-    /// node off once the call has succeeded. Its id cannot be used again.
+    /// Removes a member, whether it runs or not. Call it at another member, and switch the node off
+    /// once the call has succeeded. It can be added again after a restart, which sets its files
+    /// aside. With an external authority, its id cannot be used again.
     ///
     /// # Errors
     ///
@@ -71,7 +73,8 @@ impl Replica {
     /// remain, or no majority of the remaining members answers. `Unknown` if a step takes longer
     /// than `append_timeout`: repeat the call.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), RequestError> {
-        self.change(Change::Remove(node)).await
+        let change = Change::Remove(node);
+        self.change(Some(change.to_record(Removal::Safe)), change).await
     }
 
     /// Returns the replicas and the witnesses, as far as this node knows them.
@@ -80,8 +83,12 @@ impl Replica {
         self.view.borrow().roster.members.keys().copied().collect()
     }
 
-    async fn change(&self, change: Change) -> Result<(), RequestError> {
-        change::run_detached(&self.running, &self.changing, change.clone(), |running| {
+    pub(super) async fn change(
+        &self,
+        to_record: Option<PartChange>,
+        change: Change,
+    ) -> Result<(), RequestError> {
+        change::run_detached(&self.running, &self.changing, to_record, |running| {
             let replica = Self { running, ..self.clone() };
             async move {
                 let outcome = replica.run_change(&change).await;
@@ -117,7 +124,7 @@ impl Replica {
     }
 
     /// Refuses a removal after which `Copies::All` could never succeed.
-    fn check_remaining(&self, removed: NodeId) -> Result<(), RequestError> {
+    pub(super) fn check_remaining(&self, removed: NodeId) -> Result<(), RequestError> {
         let needed = self.config.min_in_sync;
         if let Some(roles) = &self.view.borrow().roles
             && roles.replicas.contains(&removed)

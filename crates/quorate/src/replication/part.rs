@@ -1,21 +1,26 @@
 //! Runs a log replica as a *part* of a `Host`, where it shares a port, a directory and a status
 //! with other services.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
+use quorate_core::NodeId;
 use quorate_replication::primary::{Role, Roles};
 use quorate_transport::directory::StartError;
 
 use super::authority::consult;
 use super::callers::Callers;
+use super::change::Change;
 use super::combined::Combined;
 use super::start::{Authority, launch};
 use super::{Replica, ReplicaConfig};
 use crate::running::{CoreConfig, Family};
 use crate::server::{
-    Host, Kind, MemberChange, Members, Opening, Part, PartStatus, Recovery, Value, gauge,
+    self, Host, Kind, MemberChange, Members, Opening, Part, PartStatus, Recovery, Risk, Value,
+    gauge,
 };
 
 impl Replica {
@@ -159,17 +164,83 @@ impl Family<Combined, Callers> for ReplicaPart {
         .concat()
     }
 
+    fn step_down(&self) -> BoxFuture<'_, ()> {
+        let runtime = self.0.running.runtime();
+        // After a failure, the peers find out as after a crash.
+        runtime.within(STEP_DOWN_WITHIN, self.transfer_away()).map(drop).boxed()
+    }
+
+    fn drain(&self, _: &Part) -> BoxFuture<'_, Risk> {
+        let risk = self.transfer_away().map(|outcome| match outcome {
+            Ok(()) => Risk::Safe,
+            Err(reason) => Risk::Loss(format!("it is the primary, and {reason}")),
+        });
+        risk.boxed()
+    }
+
+    fn loss_without(&self, part: &Part, node: NodeId, _: bool) -> BoxFuture<'_, Risk> {
+        let Self(replica) = self;
+        let own = part.node();
+        let connected = replica.running.status().connected;
+        let view = replica.view.borrow().clone();
+        let problem = view.problem(replica.config.min_in_sync);
+
+        let remaining = Vec::from_iter(view.roster.members.keys().filter(|it| **it != node));
+        let answering = remaining.iter().filter(|it| ***it == own || connected.contains(it));
+        let risk = match (replica.check_remaining(node), &view.roles, problem) {
+            (Err(error), _, _) => Risk::Impossible(error.to_string()),
+            (_, _, Some(problem)) => Risk::Unsure(format!("at {own}, {problem}")),
+            (_, Some(roles), _) if roles.primary == node => {
+                Risk::Unsure(format!("{node} is still the primary"))
+            }
+            _ if 2 * answering.count() <= remaining.len() => {
+                Risk::Unsure(format!("no majority would run without {node}"))
+            }
+            _ => Risk::Safe,
+        };
+        ready(risk).boxed()
+    }
+
+    fn members(&self) -> BoxFuture<'_, Option<BTreeMap<NodeId, server::Role>>> {
+        let view = self.0.view.borrow().clone();
+        let members = view.roles.map(|roles| {
+            let role_of = |node: &NodeId| match roles.replicas.contains(node) {
+                true => (*node, server::Role::Voter),
+                false => (*node, server::Role::Reader),
+            };
+            view.roster.members.keys().map(role_of).collect()
+        });
+        ready(members).boxed()
+    }
+
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         let Self(replica) = self;
-        Box::pin(async move {
-            let changed = match change {
-                // The hosts store a new address themselves.
-                MemberChange::Add { node, .. } if replica.members().contains(&node) => Ok(()),
-                MemberChange::Add { node, address } => replica.add_member(node, address).await,
-                MemberChange::Remove { node, .. } if !replica.members().contains(&node) => Ok(()),
-                MemberChange::Remove { node, .. } => replica.remove_member(node).await,
-            };
-            changed.map_err(|error| error.to_string())
-        })
+        let change = match change {
+            MemberChange::Add { node, address } => {
+                let address =
+                    replica.running.environment().addresses().remove(&node).unwrap_or(address);
+                Change::Add { node, address }
+            }
+            MemberChange::Remove { node, .. } => Change::Remove(node),
+        };
+        replica.change(None, change).map(|outcome| outcome.map_err(|it| it.to_string())).boxed()
     }
 }
+
+impl ReplicaPart {
+    /// Makes a backup that stays the primary, if this replica is the primary.
+    async fn transfer_away(&self) -> Result<(), String> {
+        let Self(replica) = self;
+        let own = replica.config.id;
+        let roles = replica.view.borrow().roles.clone();
+        let Some(roles) = roles.filter(|roles| roles.primary == own) else { return Ok(()) };
+
+        let staying = replica.running.environment().part().staying_hosts();
+        let heirs = &(&staying & &roles.in_sync) & &replica.running.status().connected;
+        let heir = heirs.first().ok_or("no backup that stays is in sync")?;
+        replica.transfer(*heir).await.map_err(|error| error.to_string())
+    }
+}
+
+/// Enough for a transfer in a working cluster.
+const STEP_DOWN_WITHIN: Duration = Duration::from_secs(2);

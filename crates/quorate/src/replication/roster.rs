@@ -26,7 +26,7 @@ pub struct Roster {
     pub roles: Roles,
     /// The voters of the register, among which the roles choose the replicas.
     pub members: BTreeMap<NodeId, Member>,
-    /// The former members. Their ids are never used again.
+    /// The former members. The host lets one return only with an empty directory.
     pub removed: BTreeSet<NodeId>,
 }
 

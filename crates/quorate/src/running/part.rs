@@ -1,6 +1,6 @@
 //! Runs a `Running` as a part of a host, by implementing the host's `Operations` for it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::channel::oneshot;
@@ -11,14 +11,13 @@ use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::directory::StartError;
 
 use crate::running::Running;
-use crate::server::{Capture, MemberChange, Opening, Operations, PartStatus, Roster};
+use crate::server::{
+    Capture, MemberChange, Opening, Operations, Part, PartStatus, Risk, Role, Roster,
+};
 
 /// The hooks through which a typed handle extends the [`Operations`] that all cores share.
 #[doc(hidden)]
 pub trait Family<P, A>: Send + Sync + 'static {
-    /// See [`Operations::acknowledges_alone`].
-    const ACKNOWLEDGES_ALONE: bool = false;
-
     /// Adds the handle's details to the status. Runs on the thread of the core.
     fn describe(_: &mut P, _: &mut A, _: &mut PartStatus) {}
 
@@ -36,40 +35,49 @@ pub trait Family<P, A>: Send + Sync + 'static {
     /// Runs on the thread of the core, before the host stops it.
     fn prepare_stop(_: &mut P, _: &mut A) {}
 
-    /// See [`Operations::prepare_removal`]. Runs on the thread of the core.
-    fn prepare_removal(_: &mut P, _: &mut A) -> Result<(), String> {
-        Ok(())
+    /// Hands over what the part leads, before the host stops it.
+    fn step_down(&self) -> BoxFuture<'_, ()> {
+        ready(()).boxed()
     }
 
-    /// Follows `prepare_removal`, and waits until the peers have the data.
-    fn hand_over(&self) -> BoxFuture<'_, Result<(), String>> {
-        ready(Ok(())).boxed()
-    }
+    /// Says whether the part must refuse work of which it would have the only copy. Runs on the
+    /// thread of the core, before the user's first request and before each `drain`.
+    fn set_draining(_: &mut P, _: &mut A, _is_draining: bool) {}
 
-    /// See [`Operations::cancel_removal`]. Runs on the thread of the core.
-    fn cancel_removal(_: &mut P, _: &mut A) {}
+    /// See [`Operations::drain`].
+    fn drain(&self, part: &Part) -> BoxFuture<'_, Risk>;
+
+    /// See [`Operations::loss_without`].
+    fn loss_without(&self, part: &Part, node: NodeId, has_drained: bool) -> BoxFuture<'_, Risk>;
+
+    /// See [`Operations::members`].
+    fn members(&self) -> BoxFuture<'_, Option<BTreeMap<NodeId, Role>>> {
+        ready(None).boxed()
+    }
 
     /// See [`Operations::change`].
     fn change(&self, _: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         ready(Ok(())).boxed()
     }
 
-    /// See [`Operations::learn_member`].
-    fn learn_member(&self, _: NodeId, _: String) -> BoxFuture<'_, ()> {
-        ready(()).boxed()
-    }
-
     /// See [`Operations::handle_new_hosts`].
     fn handle_new_hosts(&self) {}
 }
 
-impl<P, A> Family<P, A> for () {}
+/// The core of a user, whose members are fixed.
+impl<P, A> Family<P, A> for () {
+    fn drain(&self, part: &Part) -> BoxFuture<'_, Risk> {
+        ready(Risk::of_fixed_member(part, part.node())).boxed()
+    }
+
+    fn loss_without(&self, part: &Part, node: NodeId, _: bool) -> BoxFuture<'_, Risk> {
+        ready(Risk::of_fixed_member(part, node)).boxed()
+    }
+}
 
 struct CoreOperations<R, F> {
     running: R,
     family: F,
-    /// Whether the host was listed as removed when the hosts last changed.
-    was_removed: AtomicBool,
 }
 
 impl<P: 'static, A: 'static> Running<P, A> {
@@ -83,8 +91,7 @@ impl<P: 'static, A: 'static> Running<P, A> {
         opening: Opening,
         family: impl Family<P, A>,
     ) -> Result<Self, StartError> {
-        let operations =
-            CoreOperations { running: self.clone(), family, was_removed: AtomicBool::new(false) };
+        let operations = CoreOperations { running: self.clone(), family };
         let host = opening.attach(operations).await?;
         Ok(Self { host: Some(host), ..self })
     }
@@ -155,6 +162,19 @@ impl PartStatus {
     }
 }
 
+impl<P: 'static, A: 'static, F: Family<P, A>> CoreOperations<Running<P, A>, F> {
+    /// Tells the core whether the part drains, and returns that. The command reads the record
+    /// itself, so that a late one cannot bring back an earlier answer.
+    fn follow_draining(&self) -> oneshot::Receiver<bool> {
+        let part = self.running.environment().part().clone();
+        self.running.at_once(move |core, application| {
+            let is_draining = part.is_draining();
+            F::set_draining(core, application, is_draining);
+            is_draining
+        })
+    }
+}
+
 impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Running<P, A>, F> {
     fn ping(&self) -> BoxFuture<'_, ()> {
         self.running.at_once(|_, _| ()).then(|_| self.family.ping()).boxed()
@@ -177,6 +197,7 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
         if self.running.environment().is_disk_full() {
             status.set_unready("its disk is full");
         }
+        status.is_stalled = !status.is_ready;
 
         // The core may stop before it runs the command.
         let mut fallback = status.clone();
@@ -204,8 +225,8 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
         self.family.change(change)
     }
 
-    fn learn_member(&self, node: NodeId, address: String) -> BoxFuture<'_, ()> {
-        self.family.learn_member(node, address)
+    fn members(&self) -> BoxFuture<'_, Option<BTreeMap<NodeId, Role>>> {
+        self.family.members()
     }
 
     fn roster(&self) -> BoxFuture<'_, Option<Roster>> {
@@ -213,34 +234,23 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
         ready(Some(Roster { identity: None, members })).boxed()
     }
 
-    fn acknowledges_alone(&self) -> bool {
-        F::ACKNOWLEDGES_ALONE
-    }
-
-    fn prepare_removal(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn drain(&self) -> BoxFuture<'_, Risk> {
         Box::pin(async {
-            self.running.at_once(F::prepare_removal).await.map_err(|_| "it has stopped")??;
-            self.family.hand_over().await
+            if self.follow_draining().await != Ok(true) {
+                return Risk::Unsure("it has not begun to drain".to_owned());
+            }
+            self.family.drain(self.running.environment().part()).await
         })
     }
 
-    fn cancel_removal(&self) -> BoxFuture<'_, ()> {
-        self.running.at_once(F::cancel_removal).map(drop).boxed()
+    fn loss_without(&self, node: NodeId, has_drained: bool) -> BoxFuture<'_, Risk> {
+        self.family.loss_without(self.running.environment().part(), node, has_drained)
     }
 
     fn handle_new_hosts(&self) {
         self.family.handle_new_hosts();
-
-        // `Leave` is not stored, and a host that was down never received it. So ask the catalog.
-        let is_removed = self.running.environment().part().is_host_removed();
-        let was_removed = self.was_removed.swap(is_removed, Ordering::Relaxed);
-
         // A command runs even if its receiver is dropped.
-        match (was_removed, is_removed) {
-            (false, true) => drop(self.running.at_once(F::prepare_removal)),
-            (true, false) => drop(self.running.at_once(F::cancel_removal)),
-            _ => {}
-        }
+        drop(self.follow_draining());
     }
 
     fn capture(&self) -> BoxFuture<'_, Result<Capture, String>> {
@@ -252,7 +262,11 @@ impl<P: 'static, A: 'static, F: Family<P, A>> Operations for CoreOperations<Runn
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
-        self.running.at_once(F::prepare_stop).then(|_| self.running.stop()).boxed()
+        Box::pin(async {
+            self.family.step_down().await;
+            _ = self.running.at_once(F::prepare_stop).await;
+            self.running.stop().await;
+        })
     }
 
     fn stopped(&self) -> BoxFuture<'_, Result<(), String>> {

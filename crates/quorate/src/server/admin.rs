@@ -27,6 +27,7 @@ use crate::server::security::Right;
 
 pub use self::client::AdminClient;
 pub use self::error::AdminError;
+pub(super) use self::message::List;
 pub(super) use self::request::{Invitation, Request};
 pub use self::selection::Selection;
 pub(super) use self::statuses::Statuses;
@@ -117,13 +118,15 @@ impl Shared {
         Box::pin(async move {
             Ok(match request {
                 Request::Survey { has_news, invitation } => {
-                    let is_for_this_host = |it: &Invitation| it.to == self.context.config.node;
-                    if let Some(invitation) = invitation.filter(is_for_this_host) {
-                        self.note_invitation(invitation);
-                    }
+                    self.note_invitation(invitation);
                     if has_news {
                         self.surveyor.ask_soon();
                     }
+                    encode(&self.own_survey())
+                }
+                Request::Exchange { from, invitation } => {
+                    self.note_invitation(invitation);
+                    self.handle_exchange(from).await;
                     encode(&self.own_survey())
                 }
                 Request::Introduce { node, address } => {
@@ -133,23 +136,21 @@ impl Shared {
                     encode(&self.renew_claim(&part, witness, recalled)?)
                 }
 
-                Request::Init => encode(&self.init().await?),
+                Request::Init { is_forced } => encode(&self.init(is_forced).await?),
+                Request::Restore { is_staged: true } => encode(&self.restore_staged().await?),
+                Request::Restore { is_staged: false } => encode(&self.restore_last().await?),
+                Request::RestoreStep { step } => encode(&self.take_restore_step(step).await?),
                 Request::Found => encode(&self.found().await?),
 
                 Request::Status => encode(&self.status().await),
                 Request::Statuses => encode(&self.statuses().await),
 
-                Request::Change { change, selection } => {
-                    encode(&self.change(change, &selection).await?)
+                Request::Change { change, role, selection } => {
+                    encode(&self.change(change, role, &selection).await?)
                 }
-                Request::ChangePart { part, change } => {
-                    encode(&self.change_part(&part, change).await?)
-                }
-                Request::Leave { selection } => encode(&self.leave(&selection).await?),
-                Request::Stay => {
-                    self.stay().await;
-                    encode(&())
-                }
+                Request::Retire { part } => encode(&self.retire(&part).await?),
+                Request::Propose { record } => encode(&self.propose_record(&record).await),
+                Request::Inquire { inquiry } => encode(&List(self.answer_inquiry(&inquiry).await?)),
 
                 Request::Backup { selection } => {
                     let capture = Capture { pieces: self.backup(selection), pause: None };
@@ -176,10 +177,7 @@ impl Shared {
             .map_err(|error| format!("the host cannot read the call, and may be older: {error}"))?;
 
         let access = self.context.security.access();
-        // Other hosts carry out the steps of an operator's request, but never begin one.
-        let is_step =
-            !matches!(request, Request::Init | Request::Change { .. } | Request::Backup { .. });
-        let node_right = (is_step && access.is_node(call)).then_some(Right::Admin);
+        let node_right = (request.is_step() && access.is_node(call)).then_some(Right::Admin);
         let needed = request.needed_right();
         // `None` compares below every right, so a caller without any right is refused.
         if access.right_of(call).max(node_right) < Some(needed) {

@@ -8,8 +8,10 @@
 //! - `Form::Logs`: other cores need the logs of all members, taken at the same moment. The members
 //!   pause their writes for this (see `barrier.rs`).
 
+mod archive;
 mod format;
 mod main_state;
+mod schedule;
 mod sessions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,11 +28,17 @@ use quorate_core::{Bytes, NodeId, Runtime as _};
 
 use super::admin::{AdminError, Request, Selection, Statuses};
 use super::part_file::PartFile;
+use super::record::Agreement;
 use super::{Host, Operable, Shared};
 
+pub(super) use self::archive::Archive;
+pub use self::archive::BackupName;
+#[cfg(feature = "toml")]
+pub(super) use self::archive::is_url;
 pub use self::format::{BackupInfo, is_backup, verify_backup};
-pub(super) use self::format::{Block, BlockReader, BlockWriter, Form, Section};
+pub(super) use self::format::{Block, BlockReader, BlockWriter, Form, Outline, Section};
 pub(crate) use self::main_state::backup_of_handle;
+pub use self::schedule::BackupSchedule;
 pub(super) use self::sessions::{Sessions, fetch_chunk};
 
 /// The data of a part at one host.
@@ -64,6 +72,7 @@ struct Collector {
     host: Arc<Shared>,
     /// Whether to skip unavailable members instead of failing.
     is_forced: bool,
+    skips_silent_hosts: bool,
     statuses: Statuses,
     writer: BlockWriter,
     out: mpsc::Sender<Result<Bytes, String>>,
@@ -104,6 +113,7 @@ impl Shared {
                 statuses: host.statuses().await,
                 host,
                 is_forced: selection.is_forced,
+                skips_silent_hosts: selection.skips_silent_hosts,
                 writer: BlockWriter::default(),
                 out,
                 omissions: Vec::new(),
@@ -148,7 +158,8 @@ impl Collector {
 
         let mut catalog = self.host.context.catalog.lock().clone();
         // A cluster that is restored elsewhere must not dial the addresses of this one.
-        catalog.hosts.clear();
+        catalog.agreement = Agreement::default();
+        catalog.incarnations.clear();
 
         // A local part, which has no peers, is listed as `name@host` for each host. Merge these.
         let mut parts: BTreeMap<&str, BTreeSet<NodeId>> = BTreeMap::new();
@@ -297,7 +308,12 @@ impl Collector {
         // out in the meantime, its `resume` fails, and so does the backup.
         let resumed = join_all(sources.iter().map(Source::resume)).await;
         for (node, reason) in missing {
-            if !self.is_forced {
+            // Without any member, the backup would lack the whole part.
+            let is_silent = matches!(self.statuses.0.get(&node), Some(Err(_)));
+            let is_local = self.host.context.catalog.lock().local_parts().any(|it| it.name == name);
+            let is_skipped =
+                self.skips_silent_hosts && is_silent && (is_local || !sources.is_empty());
+            if !self.is_forced && !is_skipped {
                 return Err(format!(
                     "{node}: {reason}; name other parts, or force a backup without it"
                 ));

@@ -18,6 +18,7 @@ use quorate_core::witness::Claim;
 use super::catalog::{Catalog, key_of};
 use super::founding::OldData;
 use super::part_file::PartFile;
+use super::record::Wish;
 use super::restore::ALL_PARTS;
 use super::{Founding, Kind, Members};
 
@@ -38,9 +39,11 @@ pub(super) struct Survey {
     /// The host's open parts, except for held and stateless ones.
     pub(super) active: Vec<PartFile>,
     /// The host's open parts that are held, and have no data.
-    pub(super) empty: BTreeSet<String>,
+    pub(super) empty: Vec<PartFile>,
     /// The `members` setting of each part that has one.
     pub(super) planned: BTreeMap<String, BTreeSet<NodeId>>,
+    /// The number of hosts that its settings declare.
+    pub(super) replicas: Option<u64>,
     /// The parts for which the host was started as the survivor of a recovery.
     pub(super) survivors: BTreeSet<String>,
 }
@@ -63,6 +66,8 @@ pub(super) struct Candidate<'a> {
     pub(super) name: &'a str,
     pub(super) kind: &'a Kind,
     pub(super) members: &'a BTreeSet<NodeId>,
+    /// Whether neither the settings nor the program have named the `members`.
+    pub(super) is_guessed: bool,
     /// The nodes that its protocol asks before it bootstraps.
     pub(super) peers: BTreeSet<NodeId>,
     /// Whether the part was restored from a backup as a single-node cluster.
@@ -81,7 +86,25 @@ pub(super) enum Decision {
     Hold(Cause, String),
 }
 
+impl Survey {
+    fn empty_part(&self, name: &str) -> Option<&PartFile> {
+        self.empty.iter().find(|part| part.name == name)
+    }
+}
+
 impl View {
+    /// Returns the members of a new part whose settings name none.
+    pub(super) fn default_members(&self) -> BTreeSet<NodeId> {
+        let record = self.own.catalog.record();
+        if self.own.catalog.identity.is_none() {
+            return &self.hosts | &[self.own.node].into();
+        }
+        let voters = record.voters();
+        let staying =
+            BTreeSet::from_iter(voters.iter().copied().filter(|it| !record.is_draining(*it)));
+        if staying.is_empty() { voters } else { staying }
+    }
+
     /// Returns the members of a part that has run before.
     pub(super) fn known_members(&self, name: &str) -> Option<BTreeSet<NodeId>> {
         let running = self.running(name).map(|(_, part)| &part.members);
@@ -122,6 +145,13 @@ impl View {
 
         if part.has_data {
             return Decision::Release;
+        }
+
+        let is_gone =
+            self.own.catalog.record().wish_of(part.name, self.own.node) == Some(Wish::Gone);
+        if is_gone && part.kind.returns_empty() {
+            let reason = "this host was removed from it: stop the host, or add it again";
+            return Decision::Hold(Cause::Data, reason.to_owned());
         }
 
         // If a peer runs the part, this host can get the data from there.
@@ -166,7 +196,7 @@ impl View {
                 format!(
                     "it is new, and the program has not opened `{former}`, which has data of the \
                      same kind: open that part first, or instead, because parts cannot be renamed; \
-                     if it is retired, move its directory away"
+                     if it is unused, run `quorate retire {former}`"
                 ),
             );
         }
@@ -221,7 +251,7 @@ impl View {
         let surveys = self.surveys().filter(|survey| members.contains(&survey.node));
         // A peer that has data may have restored this backup long ago, and written since.
         let agreeing = surveys
-            .filter(|survey| survey.node == self.own.node || survey.empty.contains(part.name))
+            .filter(|survey| survey.node == self.own.node || survey.empty_part(part.name).is_some())
             .filter(|survey| survey.catalog.restored.get(part.name) == own);
         if agreeing.count() * 2 > members.len() {
             return Decision::Release;
@@ -239,7 +269,7 @@ impl View {
         let missing: BTreeSet<NodeId> = part.members.difference(&established).copied().collect();
         if !missing.is_empty() {
             return Decision::Hold(
-                Cause::New,
+                if part.kind.needs_all_founders { Cause::Upgrade } else { Cause::New },
                 format!("a new part needs all members: start {}", list(&missing)),
             );
         }
@@ -263,6 +293,31 @@ impl View {
                     ),
                 );
             }
+        }
+
+        // The hosts may have changed between the starts of two members.
+        let mut opened = self.answers.values().filter_map(|answer| answer.empty_part(part.name));
+        if part.is_guessed
+            && !part.may_begin_anew
+            && *part.members != self.default_members()
+            && opened.any(|theirs| theirs.members == self.default_members())
+        {
+            return Decision::Hold(
+                Cause::Restart,
+                "the hosts have changed since it was opened: restart this host".to_owned(),
+            );
+        }
+
+        // Such a part serves nothing until then, and must not keep a rolling upgrade from going on.
+        let has_opened = |node: &&NodeId| {
+            let survey = self.answers.get(node);
+            survey.is_none_or(|survey| survey.empty_part(part.name).is_some())
+        };
+        let lacking =
+            BTreeSet::from_iter(part.members.iter().filter(|it| !has_opened(it)).copied());
+        if part.kind.needs_all_founders && !lacking.is_empty() {
+            let reason = format!("it is new, and waits until {} open it too", list(&lacking));
+            return Decision::Hold(Cause::Upgrade, reason);
         }
 
         // Any two majorities overlap, so the check above sees a conflicting bootstrap.
@@ -304,7 +359,11 @@ impl View {
         if !has_right_peers {
             let reason =
                 format!("it was opened before {peer} named its members: restart this host");
-            return Decision::Hold(Cause::Data, reason);
+            // A restart would bring the same members that the program names.
+            return Decision::Hold(
+                if part.is_guessed { Cause::Restart } else { Cause::Data },
+                reason,
+            );
         }
         Decision::Release
     }
@@ -313,8 +372,9 @@ impl View {
     fn decide_for_outsider(&self, part: &Candidate<'_>, members: &BTreeSet<NodeId>) -> Decision {
         let members = list(members);
         if part.kind.members != Members::Fixed {
+            let has_existed = self.has_existed(part.name, part.kind);
             return Decision::Hold(
-                Cause::Data,
+                if has_existed { Cause::Data } else { Cause::New },
                 format!("no reachable host runs it: start one of {members}"),
             );
         }

@@ -1,15 +1,18 @@
-//! The catalog: the identity of a cluster, its hosts, and the parts that have ever run in it.
+//! The catalog: the identity of a cluster, its record, and the parts that have ever run in it.
 //!
-//! The catalog lets a host tell a new part from one that has lost its data. Each host keeps a copy
-//! in the file `host.catalog`, and merges the copies of its peers into it. A *local* part runs
-//! separately at each host, without peers, and is listed once for each host.
+//! The list of parts lets a host tell a new part from one that has lost its data. It only grows, so
+//! unlike the record it needs no agreement. Each host keeps a copy of the catalog in the file
+//! `host.catalog`, and merges the copies of its peers into it. A *local* part runs separately at
+//! each host, without peers, and is listed once for each host.
 //!
 //! ```text
 //! quorate-catalog 2
 //! identity 6f3a1c9be2d04471       the random id of the cluster, once this host has joined it
 //! part poll 1,2,3                 a part and its initial members
 //! part sagas@2 2                  a local part at host 2
-//! host 4 1 added shop-4:7100      id, version of the entry, `added` or `removed`, address or `-`
+//! limited poll                    a part whose settings have named only some of the hosts
+//! host 4 1 added shop-4:7100      this and further lines are the record: see `record/text.rs`
+//! incarnation poll 1              that of this host when the part got its present directory
 //! joined 1,2,4                    the hosts that have ever stored this identity
 //! restored poll 1798761600000     the time of the backup from which this host restored a part
 //! claim sagas@2 81 0 3 77 4096 0  the last `Claim` seen from a local part (see `claims.rs`)
@@ -27,6 +30,7 @@ use quorate_core::witness::Claim;
 use quorate_wal::data_dir::{DataDir, Place};
 
 use super::preamble::is_part_name;
+use super::record::{Agreement, Record};
 use super::{Kind, Members};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -36,7 +40,11 @@ pub(super) struct Catalog {
     pub(super) identity: Option<u64>,
     /// The initial members of each part, by the key from `key_of`.
     pub(super) parts: BTreeMap<String, BTreeSet<NodeId>>,
-    pub(super) hosts: BTreeMap<NodeId, HostEntry>,
+    /// The parts that gain a host only if an operator names them.
+    pub(super) limited: BTreeSet<String>,
+    pub(super) agreement: Agreement,
+    /// The incarnation to which the directory of each part belongs. Not merged.
+    pub(super) incarnations: BTreeMap<String, u64>,
     /// The hosts that have ever stored the identity.
     pub(super) joined: BTreeSet<NodeId>,
     /// The time of the backup from which each part was restored, in milliseconds since 1970. Not
@@ -56,17 +64,6 @@ pub(super) struct LocalPart<'a> {
     pub(super) node: NodeId,
 }
 
-/// The last membership change of a host. A merge keeps the greater entry, so the order of the
-/// fields matters: the higher version wins, and on a tie a removal does.
-#[derive(Clone, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) struct HostEntry {
-    /// 0 for a first member, and incremented by each change.
-    pub(super) version: u64,
-    pub(super) is_removed: bool,
-    /// Empty if the address is unknown.
-    pub(super) address: String,
-}
-
 impl Catalog {
     pub(super) fn read(directory: &DataDir) -> io::Result<Self> {
         let Some(text) = directory.read_text(FILE)? else { return Ok(Self::default()) };
@@ -84,8 +81,7 @@ impl Catalog {
 
         let mut catalog = Self { is_version_1, ..Self::default() };
         for line in lines {
-            // The longest valid line has eight words, so a ninth is enough to reject it.
-            let words: Vec<&str> = line.split_whitespace().take(9).collect();
+            let words: Vec<&str> = line.split_whitespace().collect();
             match words[..] {
                 [] | ["optional", ..] => {}
                 ["identity", number] => {
@@ -94,13 +90,11 @@ impl Catalog {
                 ["part", key, members] if is_key(key) => {
                     catalog.parts.insert(key.to_owned(), parse_members(members)?);
                 }
-                ["host", node, version, state @ ("added" | "removed"), address] => {
-                    let entry = HostEntry {
-                        version: version.parse().ok()?,
-                        is_removed: state == "removed",
-                        address: if address == "-" { String::new() } else { address.to_owned() },
-                    };
-                    catalog.hosts.insert(NodeId(node.parse().ok()?), entry);
+                ["limited", name] if is_part_name(name) => {
+                    catalog.limited.insert(name.to_owned());
+                }
+                ["incarnation", name, number] if is_part_name(name) => {
+                    catalog.incarnations.insert(name.to_owned(), number.parse().ok()?);
                 }
                 ["joined", hosts] => catalog.joined = parse_members(hosts)?,
                 ["restored", name, time] if is_part_name(name) => {
@@ -116,21 +110,29 @@ impl Catalog {
                     };
                     catalog.claims.insert(key.to_owned(), claim);
                 }
-                _ => return None,
+                _ => catalog.agreement.read_line(&words)?,
             }
         }
         Some(catalog)
     }
 
-    /// Makes this the catalog of the cluster `identity`, and lists the `hosts` that it lacks.
-    pub(super) fn found(&mut self, identity: u64, hosts: &BTreeMap<NodeId, String>) {
+    /// Makes this the catalog of the cluster `identity`.
+    pub(super) const fn found(&mut self, identity: u64) {
         self.identity = Some(identity);
         self.is_version_1 = false;
-        for (node, address) in hosts {
-            // Spaces separate the words of a line.
-            let address = address.split_whitespace().collect();
-            self.hosts.entry(*node).or_insert(HostEntry { version: 0, is_removed: false, address });
-        }
+    }
+
+    /// Makes this the catalog of a new cluster, with the first version of its record.
+    pub(super) fn found_with(&mut self, identity: u64, hosts: &BTreeMap<NodeId, String>) {
+        self.found(identity);
+        self.agreement.overrule(|record| {
+            record.found(hosts, true);
+            record.version.number = 1;
+        });
+    }
+
+    pub(super) const fn record(&self) -> &Record {
+        &self.agreement.record
     }
 
     /// Merges the catalog of another host of the same cluster into this one.
@@ -141,17 +143,22 @@ impl Catalog {
         for (key, members) in &other.parts {
             self.parts.entry(key.clone()).or_insert_with(|| members.clone());
         }
-        for (node, theirs) in &other.hosts {
-            if self.hosts.get(node).is_none_or(|own| theirs > own) {
-                self.hosts.insert(*node, theirs.clone());
-            }
-        }
+        self.limited.extend(other.limited.iter().cloned());
+        self.agreement.merge(&other.agreement);
+        self.drop_retired_parts();
+    }
+
+    pub(super) fn drop_retired_parts(&mut self) {
+        let retired = &self.agreement.record.retired;
+        self.parts.retain(|key, _| !retired.contains(name_of(key)));
+        self.claims.retain(|key, _| !retired.contains(name_of(key)));
     }
 
     /// Leaves the cluster, and keeps only what is known about the parts.
     pub(super) fn forget_cluster(&mut self) {
         self.identity = None;
-        self.hosts.clear();
+        self.agreement = Agreement::default();
+        self.incarnations.clear();
         self.joined.clear();
     }
 
@@ -164,7 +171,8 @@ impl Catalog {
     pub(super) fn note_restore(&mut self, name: &str, wall_millis: u64) {
         self.restored.insert(name.to_owned(), wall_millis);
         // A restore is a deliberate rollback, so forget the claims that would detect it.
-        self.claims.retain(|key, _| key.split('@').next() != Some(name));
+        self.claims.retain(|key, _| name_of(key) != name);
+        self.incarnations.remove(name);
     }
 
     pub(super) fn local_parts(&self) -> impl Iterator<Item = LocalPart<'_>> {
@@ -174,9 +182,17 @@ impl Catalog {
         })
     }
 
-    /// Returns whether `node` is a host, and has not been removed.
-    pub(super) fn lists(&self, node: NodeId) -> bool {
-        self.hosts.get(&node).is_some_and(|entry| !entry.is_removed)
+    /// Returns whether `node` has left the part `name` since its directory was made. This must be
+    /// the catalog of `node`.
+    pub(super) fn is_outdated(&self, name: &str, node: NodeId) -> bool {
+        self.incarnations
+            .get(name)
+            .is_some_and(|own| *own < self.record().incarnation_of(name, node))
+    }
+
+    /// Returns the names of all parts. That of a local part occurs once for each host.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.parts.keys().map(|key| name_of(key))
     }
 
     /// Returns whether the two catalogs are known to belong to different clusters.
@@ -210,10 +226,12 @@ impl fmt::Display for Catalog {
         for (key, members) in &self.parts {
             writeln!(f, "part {key} {}", members_text(members))?;
         }
-        for (node, HostEntry { version, is_removed, address }) in &self.hosts {
-            let state = if *is_removed { "removed" } else { "added" };
-            let address = if address.is_empty() { "-" } else { address };
-            writeln!(f, "host {} {version} {state} {address}", node.0)?;
+        for name in &self.limited {
+            writeln!(f, "limited {name}")?;
+        }
+        write!(f, "{}", self.agreement)?;
+        for (name, number) in &self.incarnations {
+            writeln!(f, "incarnation {name} {number}")?;
         }
         if !self.joined.is_empty() {
             writeln!(f, "joined {}", members_text(&self.joined))?;
@@ -232,6 +250,10 @@ impl fmt::Display for Catalog {
 /// Returns the catalog key of a part: `name@node` for a local part, and `name` otherwise.
 pub(super) fn key_of(name: &str, kind: &Kind, node: NodeId) -> String {
     if kind.members == Members::Local { format!("{name}@{}", node.0) } else { name.to_owned() }
+}
+
+fn name_of(key: &str) -> &str {
+    key.split_once('@').map_or(key, |(name, _)| name)
 }
 
 fn is_key(key: &str) -> bool {

@@ -1,5 +1,6 @@
 //! The settings of a host and of its parts.
 
+mod declared;
 #[cfg(feature = "toml")]
 mod file;
 mod tuning;
@@ -13,10 +14,13 @@ use quorate_core::{NodeId, SplitMix64};
 use quorate_transport::directory::StartError;
 use quorate_transport::tcp::AddressError;
 
+use self::declared::Declared;
+use super::BackupSchedule;
 use super::preamble::check_part_name;
 use super::settings::Reader;
 use super::tunnel::{check_address, is_url};
 
+pub(super) use self::declared::{PLACEHOLDER, REPLICAS_MAX};
 pub use self::tuning::Tuning;
 
 /// The settings of a [`Host`](crate::Host), and of every handle that `start` runs on a host of its
@@ -81,12 +85,16 @@ pub struct Config {
     /// The files for mutual TLS, for all parts and their clients. Default: none.
     #[cfg(feature = "tls")]
     pub tls: Option<crate::TlsConfig>,
+    /// The place and the times of scheduled backups. Default: none.
+    pub backup: Option<BackupSchedule>,
     /// The settings of individual parts, by name. Most parts need none.
     pub parts: BTreeMap<String, PartConfig>,
     /// When this host may be a first member of a new cluster. A file has no such key, and always
     /// means [`Founding::ByInit`]. Default: [`Founding::OnLoopback`].
     pub founding: Founding,
     pub(crate) tuning: Tuning,
+    /// Set if `peers` follows from a template.
+    pub(crate) declared: Option<Declared>,
 }
 
 /// When an empty host may be a first member of a new cluster.
@@ -105,8 +113,9 @@ pub enum Founding {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct PartConfig {
-    /// The initial members of the part. This field is ignored once the part exists. Default: all
-    /// hosts.
+    /// The initial members of the part. If they are not all hosts, the part is *limited*, and gains
+    /// a later host only if an operator names the part. This field is ignored once the part exists.
+    /// Default: all hosts.
     pub members: Option<BTreeSet<NodeId>>,
     /// Overrides the directory of the part, for example with one on another disk. Default: none.
     pub data: Option<PathBuf>,
@@ -138,9 +147,11 @@ impl Config {
             http_address: None,
             #[cfg(feature = "tls")]
             tls: None,
+            backup: None,
             parts: BTreeMap::new(),
             founding: Founding::OnLoopback,
             tuning: Tuning::default(),
+            declared: None,
         }
     }
 
@@ -175,6 +186,9 @@ impl Config {
         if self.data.as_os_str().is_empty() {
             return Err(invalid("data", "name a directory"));
         }
+        if let Some(declared) = &self.declared {
+            declared.check(declared.replicas).map_err(|reason| invalid("peers", reason))?;
+        }
         if !self.peers.contains_key(&self.node) {
             return Err(invalid("peers", format!("add the address of {} itself", self.node)));
         }
@@ -182,6 +196,9 @@ impl Config {
             return Err(invalid("max_requests", "use at least 1"));
         }
         self.tuning.check()?;
+        if let Some(schedule) = &self.backup {
+            schedule.check().map_err(|reason| invalid("backup", reason))?;
+        }
         let ports = [
             ("listen", &self.listen),
             ("client_address", &self.client_address),

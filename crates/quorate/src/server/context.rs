@@ -39,6 +39,8 @@ pub(super) struct Context {
     pub(super) disks: Disks,
     /// The catalog as it is on disk. A change appears here only after it has been saved.
     pub(super) catalog: Mutex<Catalog>,
+    /// The declared number of hosts, as the settings of this host have it now.
+    pub(super) replicas: Mutex<Option<u64>>,
     /// Set if the host had data, but was not established, when it started or opened a part.
     pub(super) old_data: Mutex<Option<OldData>>,
     /// Whether most hosts belong to another cluster. The parts then serve nothing.
@@ -51,7 +53,7 @@ pub(super) struct Context {
 
 impl Context {
     pub(super) fn set_catalog(&self, catalog: Catalog) {
-        self.router.set_identity(catalog.identity);
+        self.router.set_cluster(catalog.identity, catalog.record().clone());
         *self.catalog.lock() = catalog;
     }
 
@@ -63,20 +65,30 @@ impl Context {
     /// its settings and its old data name.
     pub(super) fn hosts(&self) -> BTreeSet<NodeId> {
         let catalog = self.catalog.lock();
-        let mut hosts: BTreeSet<NodeId> = catalog.hosts.keys().copied().collect();
+        let mut hosts: BTreeSet<NodeId> = catalog.record().listed();
         if catalog.identity.is_none() {
             hosts.extend(self.config.peers.keys());
             hosts.extend(self.old_data.lock().iter().flat_map(|old| old.members.keys()));
         }
-        hosts.retain(|node| !catalog.hosts.get(node).is_some_and(|entry| entry.is_removed));
+        hosts.retain(|node| !catalog.record().has_removed(*node));
         hosts
     }
 
-    /// Returns the peers in the settings that the catalog does not mention. If the catalog is an
-    /// old copy, they may be members that have joined since.
+    /// Returns the peers in the settings that the record does not mention. If the catalog is an old
+    /// copy, they may be members that have joined since.
     pub(super) fn unlisted_peers(&self) -> BTreeSet<NodeId> {
         let catalog = self.catalog.lock();
-        self.config.peers.keys().copied().filter(|node| !catalog.hosts.contains_key(node)).collect()
+        let peers = self.config.peers.keys().copied();
+        peers.filter(|node| !catalog.record().hosts.contains_key(node)).collect()
+    }
+
+    /// Returns the hosts that the cluster should have, if their number is declared.
+    pub(super) fn declared_hosts(&self) -> Option<BTreeSet<NodeId>> {
+        let declared = self.config.declared.as_ref()?;
+        let recorded = self.catalog.lock().record().replicas;
+        let own = *self.replicas.lock();
+        let replicas = recorded.filter(|it| declared.check(*it).is_ok()).or(own)?;
+        Some(declared.ids(replicas).map(NodeId).collect())
     }
 
     /// Returns the `peers` of the settings, with the addresses that this host dials.
@@ -90,9 +102,12 @@ impl Context {
         hosts
     }
 
-    /// Returns whether the catalog lists this host as removed.
-    pub(super) fn is_removed(&self) -> bool {
-        self.catalog.lock().hosts.get(&self.config.node).is_some_and(|entry| entry.is_removed)
+    /// Returns whether this host must take no work of which it would have the only copy.
+    pub(super) fn is_draining(&self) -> bool {
+        let node = self.config.node;
+        let is_surplus = self.declared_hosts().is_some_and(|hosts| !hosts.contains(&node));
+        let catalog = self.catalog.lock();
+        catalog.record().is_draining(node) || (is_surplus && !catalog.record().lists(node))
     }
 
     /// Returns the addresses of `node`. A removed host still has them, because it may still run a
@@ -102,11 +117,15 @@ impl Context {
             return vec![node.to_string()];
         }
 
+        if let Some(declared) = &self.config.declared {
+            return vec![declared.address_of(node)];
+        }
+
         // The settings replace the first address of a host. Otherwise a copy of the volumes, with
         // new settings, would dial the original cluster. After an `add`, either may be out of date.
         let configured = self.config.peers.get(&node).cloned();
-        let entry = self.catalog.lock().hosts.get(&node).cloned();
-        let listed = entry.filter(|entry| entry.version > 0 || configured.is_none());
+        let entry = self.catalog.lock().record().hosts.get(&node).cloned();
+        let listed = entry.filter(|entry| entry.changes > 0 || configured.is_none());
         let mut lists = Vec::from_iter(listed.map(|entry| entry.address));
         lists.extend(configured);
         if lists.is_empty() {

@@ -14,7 +14,7 @@ use quorate_transport::tcp::{self, Tcp};
 use super::dial::ChannelNetwork;
 use super::preamble::{Channel, Route};
 use super::router::NO_ADDRESS;
-use super::{Host, Kind, MemberChange, Members, Operations, Part, PartStatus};
+use super::{Host, Kind, MemberChange, Members, Operations, Part, PartStatus, Risk};
 use crate::server::security::Right;
 
 /// A part for code that drives its own cores, such as thousands of logs on one `Multiplexer`. Cheap
@@ -67,7 +67,8 @@ pub trait Operable: Send + Sync + 'static {
     }
 
     /// Returns whether the part stores data. Backups cannot include that data, so they fail unless
-    /// they are forced or limited to other parts. Default: `true`.
+    /// they are forced or limited to other parts. Without [`change`](Self::change), the removal of
+    /// a host needs force too. Default: `true`.
     fn has_data(&self) -> bool {
         true
     }
@@ -228,6 +229,16 @@ impl<O: Operable> Operations for CustomOperations<O> {
 
     fn metrics(&self) -> BoxFuture<'_, String> {
         self.operable.metrics()
+    }
+
+    fn drain(&self) -> BoxFuture<'_, Risk> {
+        self.loss_without(self.part.node(), false)
+    }
+
+    fn loss_without(&self, _: NodeId, _: bool) -> BoxFuture<'_, Risk> {
+        let loss = "it has data, and no `Operable::change` that moves it to other hosts";
+        ready(if self.operable.has_data() { Risk::Final(loss.to_owned()) } else { Risk::Safe })
+            .boxed()
     }
 
     fn custom(&self) -> Option<&dyn Operable> {

@@ -13,7 +13,7 @@ use quorate_transport::any_runtime::{AnyListener, AnyNetwork, AnyRuntime, AnyStr
 
 use super::bootstrap::Hold;
 use super::context::Context;
-use super::preamble::{Channel, NAME_RULE, Preamble, Route, is_part_name};
+use super::preamble::{Channel, NAME_RULE, Origin, Preamble, Route, is_part_name};
 use super::router::{NO_ADDRESS, PREAMBLE_WITHIN};
 use super::tunnel;
 
@@ -40,7 +40,7 @@ impl ChannelNetwork {
         if let Some(reason) = self.hold.as_ref().and_then(|hold| hold.reason()) {
             return Err(io::Error::other(format!("this part is held: {reason}")));
         }
-        let preamble = Preamble { route: self.route.clone(), identity: self.identity()? };
+        let preamble = Preamble { route: self.route.clone(), origin: self.origin()? };
         let mut stream = tunnel::connect(&self.runtime, address).await?;
 
         let exchange = async {
@@ -57,14 +57,18 @@ impl ChannelNetwork {
         Ok(stream)
     }
 
-    /// Returns the identity for the preamble. Only peers must show one.
-    fn identity(&self) -> io::Result<u64> {
-        match &self.host {
-            Some(host) if self.route.channel == Channel::Peers => host
-                .identity()
-                .ok_or_else(|| io::Error::other("this host has not joined a cluster")),
-            _ => Ok(0),
-        }
+    /// Only peers must show where they come from.
+    fn origin(&self) -> io::Result<Origin> {
+        let Some(host) = self.host.as_ref().filter(|_| self.route.channel == Channel::Peers) else {
+            return Ok(Origin::default());
+        };
+        let catalog = host.catalog.lock();
+        let unjoined = || io::Error::other("this host has not joined a cluster");
+        Ok(Origin {
+            identity: catalog.identity.ok_or_else(unjoined)?,
+            node: host.config.node.0,
+            incarnation: catalog.incarnations.get(&self.route.part).copied().unwrap_or(u64::MAX),
+        })
     }
 }
 

@@ -20,6 +20,7 @@ use quorate_core::NodeId;
 use super::Founding;
 use super::bootstrap::{Survey, View, list};
 use super::catalog::Catalog;
+use super::record::{Agreement, Answers};
 use super::restore::ALL_PARTS;
 
 /// The data of a host that is not established, usually because release 0.1 has written it.
@@ -65,23 +66,34 @@ impl View {
         let mut catalog = self.own.catalog.clone();
         if catalog.identity.is_none() {
             if let Some(identity) = self.inviting_cluster() {
-                catalog.identity = Some(identity);
+                catalog.found(identity);
+                let has_joined = |it: &Survey| it.catalog.joined.contains(&self.own.node);
+                catalog.agreement.abstains =
+                    self.own.old_data.is_none() || self.answers.values().any(has_joined);
             } else if let Some(old) = &self.own.old_data {
                 self.check_migration(old).ok()?;
-                catalog.found(old.identity.unwrap_or(new_identity), &old.members);
+                // The members of old parts may differ from the hosts on purpose.
+                let joins_all = catalog.awaits_new_identity();
+                catalog.found(old.identity.unwrap_or(new_identity));
+                catalog.agreement.record.found(&old.members, joins_all);
             } else if self.founds_itself() {
-                catalog.found(new_identity, peers);
+                catalog.found_with(new_identity, peers);
             } else {
                 return None;
             }
         }
 
         catalog.joined.insert(self.own.node);
-        for answer in self.answers.values() {
-            if answer.catalog.identity == catalog.identity {
-                catalog.merge(&answer.catalog);
+        let mut answers = Answers::new();
+        for Survey { node, catalog: theirs, .. } in self.answers.values() {
+            if theirs.identity == catalog.identity {
+                catalog.merge(theirs);
+                answers.insert(*node, theirs.agreement.clone());
+            } else if theirs.identity.is_none() {
+                answers.insert(*node, Agreement::default());
             }
         }
+        catalog.agreement.catch_up(self.own.node, &answers);
         Some(catalog)
     }
 
@@ -133,9 +145,7 @@ impl View {
         }
 
         let node = self.own.node;
-        let has_removed = |answer: &&Survey| {
-            answer.catalog.hosts.get(&node).is_some_and(|entry| entry.is_removed)
-        };
+        let has_removed = |answer: &&Survey| answer.catalog.record().has_removed(node);
         if let Some(Survey { node: member, .. }) = self.answers.values().find(has_removed) {
             return Some(format!("this host was removed from the cluster of {member}"));
         }
@@ -169,7 +179,8 @@ impl View {
             return None;
         }
 
-        let listing = self.answers.values().filter(|answer| answer.catalog.lists(self.own.node));
+        let listing =
+            self.answers.values().filter(|answer| answer.catalog.record().lists(self.own.node));
         listing
             .filter_map(|answer| answer.catalog.identity)
             .filter(|identity| stored.is_none_or(|stored| stored == *identity))
@@ -267,4 +278,5 @@ pub(super) fn invited_by(caller: NodeId) -> String {
 }
 
 const EMPTY: &str = "this host is empty: if it has run before, check `data` and its volume, and \
-                     start its peers; only a new cluster needs `quorate init`";
+                     start its peers; only a new cluster needs `quorate init`, and one that has \
+                     lost all volumes `quorate restore`";

@@ -22,6 +22,7 @@ pub fn decode_all(input: &[u8]) {
     }
     round_trip::<Request>(input);
     round_trip::<Survey>(input);
+    round_trip::<super::changes::Statement>(input);
     round_trip::<Statuses>(input);
     round_trip::<CaptureReply>(input);
 

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use quorate_core::Timer as _;
 
 use super::admin::{AdminError, Request};
+use super::backup::Archive;
 use super::founding::{Obstacle, invited_by};
 use super::{Host, Shared};
 
@@ -31,11 +32,22 @@ impl Host {
     /// # Errors
     ///
     /// [`AdminError`] if a first member does not answer within 5 s, has other peers, or has data
-    /// that belongs to no cluster yet. Nothing has changed then. If a disk or a connection fails
-    /// later, the cluster may exist, and a repeat tells you so.
+    /// that belongs to no cluster yet. Also if the [place for backups](crate::Config::backup) has
+    /// some, which may belong to a cluster that has lost its volumes. Nothing has changed then. If
+    /// a disk or a connection fails later, the cluster may exist, and a repeat tells you so.
     #[doc(alias = "bootstrap", alias = "found")]
     pub async fn init(&self) -> Result<Init, AdminError> {
-        self.shared.init().await.map_err(AdminError::failed)
+        self.shared.init(false).await.map_err(AdminError::failed)
+    }
+
+    /// Like [`init`](Self::init), although the place for backups has some. The new cluster leaves
+    /// those alone.
+    ///
+    /// # Errors
+    ///
+    /// As for `init`.
+    pub async fn force_init(&self) -> Result<Init, AdminError> {
+        self.shared.init(true).await.map_err(AdminError::failed)
     }
 }
 
@@ -48,10 +60,21 @@ enum FirstMembers {
 
 impl Shared {
     /// Asks the lowest first member to found the cluster, so that two operators found only one.
-    pub(super) async fn init(self: &Arc<Self>) -> Result<Init, String> {
+    pub(super) async fn init(self: &Arc<Self>, is_forced: bool) -> Result<Init, String> {
         if self.wait_for_first_members().await? == FirstMembers::HaveCluster {
             self.wait_until_joined().await;
             return Ok(Init::Existed);
+        }
+
+        if !is_forced && self.context.config.backup.is_some() {
+            let names = self.with_archive(Archive::list).await;
+            let names = names.map_err(|error| format!("cannot list the backups: {error}"))?;
+            if let Some(last) = names.last() {
+                return Err(format!(
+                    "the place for backups has {last}: run `quorate restore`, or use force to \
+                     found an empty cluster"
+                ));
+            }
         }
 
         let lowest = *self.context.config.peers.keys().next().expect("the settings were checked");
@@ -75,7 +98,7 @@ impl Shared {
         let stored = self.edit_catalog(move |catalog| {
             // Another operator may have been faster.
             if catalog.identity.is_none() {
-                catalog.found(identity, &first_members);
+                catalog.found_with(identity, &first_members);
             }
         });
         let failed = |error| format!("{} cannot store the new identity: {error}", config.node);
@@ -83,6 +106,17 @@ impl Shared {
 
         let is_own = self.context.identity() == Some(identity);
         Ok(if is_own { Init::Founded } else { Init::Existed })
+    }
+
+    /// Fails unless all first members run, and are empty.
+    pub(super) async fn check_all_empty(self: &Arc<Self>) -> Result<(), String> {
+        match self.wait_for_first_members().await? {
+            FirstMembers::AllEmpty => Ok(()),
+            FirstMembers::HaveCluster => {
+                Err("the cluster exists: to replace its data, start all hosts on empty directories"
+                    .to_owned())
+            }
+        }
     }
 
     /// Waits briefly for silent hosts, because a script calls `init` right after it has started

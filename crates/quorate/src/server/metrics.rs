@@ -48,8 +48,16 @@ impl Shared {
         let unreachable = status.unreachable.len() as u64;
         let mut text = gauge("host_unreachable_peers", "Hosts that do not answer", unreachable);
         text += &gauge("host_warnings", WARNINGS_HELP, status.warnings.len() as u64);
+        let changes = status.changes.len() as u64;
+        text += &gauge("host_changes", "Hosts whose addition or removal is unfinished", changes);
         text += &counter("host_refused", "Connections and calls that were refused", status.refused);
 
+        if let (Some(age), Some(schedule)) = (self.backup_age(), &self.context.config.backup) {
+            let help = "Time since the last complete backup, or since the start without one";
+            text += &gauge("host_backup_age_seconds", help, age.as_secs());
+            let help = "Time between two scheduled backups";
+            text += &gauge("host_backup_interval_seconds", help, schedule.every.as_secs());
+        }
         if let Some(time) = self.context.security.expires_at() {
             let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
             let help = "Time since 1970 at which the certificate of this host expires";

@@ -18,10 +18,11 @@ use crate::server::http::{Page, Pages, respond};
 /// |---|---|
 /// | `/metrics` | [`Host::metrics`], in `OpenMetrics` if the caller accepts that |
 /// | `/livez` | 503 if a part has failed or hangs, so that a restart may help |
-/// | `/readyz` | 503 unless all parts can serve requests |
+/// | `/readyz` | 503 unless the host is a member, and all its parts can serve requests |
 /// | `/livez/NAME`, `/readyz/NAME` | the same for one part, if the service can do without others |
 ///
-/// A successful `/readyz` lists the warnings of the parts. A custom part can
+/// A new part that [waits for an upgrade](PartStatus::awaits_upgrade) does not count. A successful
+/// `/readyz` lists the warnings of the parts. A custom part can
 /// [decide the readiness](Operable::decides_readiness) alone.
 #[derive(Clone, Debug)]
 pub struct MonitoringService {
@@ -73,6 +74,9 @@ impl Shared {
     /// Checks the part `name`, or all parts. A part that is not open yet counts as live, because
     /// the application may still be replaying the log of an earlier one.
     async fn liveness(&self, name: Option<&str>) -> Page {
+        if let Some(reason) = self.why_restart() {
+            return Page::Failed(reason);
+        }
         let mut attached = self.attached();
         attached.retain(|entry| name.is_none_or(|name| name == entry.part.name()));
 
@@ -87,6 +91,9 @@ impl Shared {
         if self.registry.lock().is_stopping {
             return Page::Failed("the host is stopping".to_owned());
         }
+        if let Some(reason) = self.why_unready().filter(|_| name.is_none()) {
+            return Page::Failed(reason);
+        }
         let attached = self.attached();
         let deciding = attached
             .iter()
@@ -97,7 +104,11 @@ impl Shared {
         if parts.is_empty() {
             return Page::Failed("no such part is open".to_owned());
         }
-        let page = verdict(parts.iter().filter(|part| !part.is_ready).map(PartStatus::to_string));
+        // Without any working part, a new cluster would be ready before it can serve.
+        let has_old_part = parts.iter().any(|part| !part.awaits_upgrade);
+        let counts = |part: &&PartStatus| !(part.awaits_upgrade && has_old_part);
+        let unready = parts.iter().filter(counts).filter(|part| !part.is_ready);
+        let page = verdict(unready.map(PartStatus::to_string));
 
         let warnings: Vec<&str> =
             parts.iter().flat_map(|part| &part.warnings).map(String::as_str).collect();

@@ -14,6 +14,7 @@ use quorate_core::{NodeId, Runtime as _};
 use quorate_transport::directory::StartError;
 use quorate_wal::data_dir::{Contents, DataDir, Place};
 use scopeguard::ScopeGuard;
+use tokio::sync::Notify;
 
 use super::bootstrap::{Decision, Hold, View, list};
 use super::catalog::key_of;
@@ -22,7 +23,7 @@ use super::part::PartState;
 use super::part_file::PartFile;
 use super::preamble::check_part_name;
 use super::restore::{
-    Recovery, import_restored, is_restoring, mark_recovery, read_pending_members,
+    Recovery, import_restored, is_restore_unconfirmed, is_restoring, mark_recovery,
 };
 use super::{Attached, Host, Kind, Members, Operations, Part, PartConfig};
 use crate::server::config::check_name;
@@ -110,11 +111,43 @@ impl Host {
                 context.set_warning("recovery", Some(warning));
             }
 
+            if view.own.catalog.record().retired.contains(name) {
+                return Err(refusal(name, "it was retired: take another name"));
+            }
+            if view.own.catalog.is_outdated(name, view.own.node) {
+                self.renew_directory(name, recovery == Some(Recovery::Survivor)).await?;
+            }
+
             let plan =
                 Plan { context, name: name.to_owned(), kind, config, founders, view, recovery };
             let part = runtime.blocking(move || plan.prepare()).await;
             Ok(Opening { part: part.map_err(StartError::Thread)??, reservation })
         })
+    }
+
+    /// Sets aside the files that the part `name` had before this host was removed from it. The
+    /// survivor of a recovery keeps them.
+    async fn renew_directory(&self, name: &str, is_survivor: bool) -> Result<(), StartError> {
+        let context = Arc::clone(&self.shared.context);
+        let node = context.config.node;
+        let own_name = name.to_owned();
+        let set_aside = move || {
+            let place = context.disks.of_part(&own_name)?;
+            let directory = DataDir::find(&place).map_err(failed(&place))?;
+            if let Some(directory) = directory.filter(|_| !is_survivor) {
+                directory.set_aside(|_| true).map_err(failed(&place))?;
+            }
+            Ok::<_, StartError>(place)
+        };
+        let runtime = &self.shared.context.runtime;
+        let place = runtime.blocking(set_aside).await.map_err(StartError::Thread)??;
+
+        let name = name.to_owned();
+        let renewed = self.shared.edit_catalog(move |catalog| {
+            let incarnation = catalog.record().incarnation_of(&name, node);
+            catalog.incarnations.insert(name, incarnation);
+        });
+        renewed.await.map_err(failed(&place))
     }
 }
 
@@ -173,10 +206,10 @@ impl Opening {
         host.shared.reconcile().await;
         host.shared.surveyor.announce();
 
-        // Disarm the guard. If the part was restored, it adds its other members in the background.
+        // Disarm the guard. From now on, the members of the part follow the record.
         let attached = Attached { part, operations: ScopeGuard::into_inner(stop_on_drop) };
         runtime.spawn(async move {
-            select(pin!(attached.add_members_after_restore()), attached.operations.stopped()).await;
+            select(pin!(attached.keep_converging()), attached.operations.stopped()).await;
         });
         Ok(host)
     }
@@ -247,13 +280,9 @@ impl Plan {
             self.context.old_data.lock().get_or_insert_default();
         }
 
-        // A restored part is held too. This host stays in the list until the peers confirm the
-        // restore.
-        let pending_members = match stored {
-            Stored::Active(_) => read_pending_members(&place).map_err(failed(&place))?,
-            _ => Vec::new(),
-        };
-        let is_restoring = pending_members.contains(&self.view.own.node);
+        // A restored part is held too, until the peers confirm the restore.
+        let is_restoring = matches!(stored, Stored::Active(_))
+            && is_restore_unconfirmed(&place, self.view.own.node).map_err(failed(&place))?;
         let is_held = is_empty || is_restoring || (has_data && !is_established);
 
         // A host without data for this part cannot be its survivor.
@@ -276,7 +305,9 @@ impl Plan {
             hold: Arc::new(Hold::new(is_held)),
             recovery: self.recovery,
             must_match_backup,
-            pending_members: Mutex::new(pending_members),
+            is_restore_unconfirmed: is_restoring.into(),
+            wake: Notify::new(),
+            obstacle: Mutex::default(),
             dialed: Mutex::default(),
             recalled: self.view.recalled_claims(&key_of(
                 &self.name,
@@ -385,7 +416,9 @@ impl Plan {
         } else {
             known.or(configured)
         };
-        chosen.unwrap_or_else(|| view.hosts.iter().copied().chain([view.own.node]).collect())
+        let declared =
+            self.context.declared_hosts().filter(|_| view.own.catalog.identity.is_none());
+        chosen.or(declared).unwrap_or_else(|| view.default_members())
     }
 
     /// Returns the nodes and addresses with which the handle is configured, including this node.

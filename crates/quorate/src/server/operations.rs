@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use quorate_core::NodeId;
 
-use super::{Capture, Operable, PartStatus};
+use super::bootstrap::list;
+use super::{Capture, Operable, Part, PartStatus, Role};
 
 /// A kind of handle.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -20,6 +21,38 @@ pub struct Kind {
     pub(crate) names_founders: bool,
     /// Whether a new part takes requests while it still waits for its peers.
     pub(crate) is_local_first: bool,
+    /// Whether a new part can serve only once all its first members run it.
+    pub(crate) needs_all_founders: bool,
+    pub(crate) readers: Readers,
+}
+
+/// How a kind of part treats the hosts that do not vote.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Readers {
+    /// It leaves them as they are.
+    None,
+    /// It has no votes, so they are ordinary members.
+    #[cfg_attr(not(feature = "crdt"), expect(dead_code, reason = "it has no other user"))]
+    AsMembers,
+    AsLearners,
+}
+
+/// A part's answer to the question what would be lost with a host. The variants are ordered by
+/// their weight, and each text has the cause and the remedy.
+#[doc(hidden)]
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[expect(clippy::exhaustive_enums, reason = "each rule of the host must handle a new case")]
+pub enum Risk {
+    /// Nothing would be lost.
+    Safe,
+    /// This copy cannot tell, but another one may.
+    Unsure(String),
+    /// Data would be lost now, but perhaps not later.
+    Loss(String),
+    /// Data would be lost, however long the removal waits.
+    Final(String),
+    /// The part would refuse even a forced removal.
+    Impossible(String),
 }
 
 /// The cluster of a part, as its own data describes it.
@@ -36,8 +69,34 @@ impl Kind {
     /// Returns the kind `name`.
     #[must_use]
     pub const fn new(name: &'static str, members: Members) -> Self {
-        let names_founders = matches!(members, Members::Fixed);
-        Self { name: Cow::Borrowed(name), members, names_founders, is_local_first: false }
+        Self {
+            name: Cow::Borrowed(name),
+            members,
+            names_founders: matches!(members, Members::Fixed),
+            is_local_first: false,
+            needs_all_founders: matches!(members, Members::Managed),
+            readers: Readers::None,
+        }
+    }
+
+    /// Returns whether a removed member must return without its data. Its peers may have forgotten
+    /// deletions and votes that concern that data.
+    pub(super) fn returns_empty(&self) -> bool {
+        self.members == Members::Managed && !self.is_local_first
+    }
+}
+
+impl Risk {
+    /// Returns the answer of a part whose members are fixed.
+    pub(crate) fn of_fixed_member(part: &Part, node: NodeId) -> Self {
+        if !part.members().contains(&node) {
+            return Self::Safe;
+        }
+        Self::Final(format!(
+            "its members are fixed as {}, so it would lose a copy for good: let a new machine take \
+             the id {node}",
+            list(part.members())
+        ))
     }
 }
 
@@ -102,38 +161,29 @@ pub trait Operations: Send + Sync + 'static {
         ready(String::new()).boxed()
     }
 
-    /// Fails if the part would refuse `change`. Called at the coordinator before any part changes.
-    fn check_change(&self, _: MemberChange) -> BoxFuture<'_, Result<(), String>> {
-        ready(Ok(())).boxed()
+    /// Returns the members as this copy knows them, or `None` if it knows none. Called only for
+    /// [`Members::Managed`], as are `change` and `add_reader`.
+    fn members(&self) -> BoxFuture<'_, Option<BTreeMap<NodeId, Role>>> {
+        ready(None).boxed()
     }
 
-    /// Applies a membership change, and waits until it is complete. Called at one member, and only
-    /// for [`Members::Managed`].
+    /// Applies a change that the record has, and waits until it is complete. It may be canceled, or
+    /// run at several members at once.
     fn change(&self, _: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         ready(Ok(())).boxed()
     }
 
-    /// Tells a part that acknowledges alone of a member that it does not dial, with its address.
-    /// The part must ignore a node that it knows to be removed.
-    fn learn_member(&self, _: NodeId, _: String) -> BoxFuture<'_, ()> {
-        ready(()).boxed()
-    }
-
-    /// Returns whether a member acknowledges writes before any peer has them.
-    fn acknowledges_alone(&self) -> bool {
-        false
-    }
-
-    /// Called at a host that is about to be removed. A part that acknowledges data which no peer
-    /// has must stop doing so, and hand that data over. An error refuses the removal.
-    fn prepare_removal(&self) -> BoxFuture<'_, Result<(), String>> {
+    /// Like `change`, for a member that does not vote.
+    fn add_reader(&self, _: NodeId, _: String) -> BoxFuture<'_, Result<(), String>> {
         ready(Ok(())).boxed()
     }
 
-    /// Undoes `prepare_removal`, because the host stays or was added again.
-    fn cancel_removal(&self) -> BoxFuture<'_, ()> {
-        ready(()).boxed()
-    }
+    /// Called at a draining host. Hands over what the part leads or has alone, and returns what
+    /// would still be lost. After `Safe`, the part must take no such work while the host drains.
+    fn drain(&self) -> BoxFuture<'_, Risk>;
+
+    /// Returns what would be lost without another host. The flag says that its `drain` was `Safe`.
+    fn loss_without(&self, node: NodeId, has_drained: bool) -> BoxFuture<'_, Risk>;
 
     /// Returns the cluster of the part, or `None` if the part has stopped or has no peers.
     fn roster(&self) -> BoxFuture<'_, Option<Roster>> {
@@ -150,7 +200,7 @@ pub trait Operations: Send + Sync + 'static {
         None
     }
 
-    /// Called when the result of `Part::hosts` may have changed.
+    /// Called when the record has changed.
     fn handle_new_hosts(&self) {}
 
     /// Begins a backup of the part at this host.

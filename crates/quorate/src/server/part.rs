@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::{fmt, io};
 
@@ -13,12 +13,14 @@ use quorate_core::witness::{Claim, Witness};
 use quorate_transport::any_runtime::AnyRuntime;
 use quorate_transport::tcp::Tcp;
 use quorate_wal::data_dir::Place;
+use tokio::sync::Notify;
 
 use super::bootstrap::{Candidate, Cause, Hold};
 use super::context::Context;
 use super::dial::ChannelNetwork;
 use super::part_file::PartFile;
 use super::preamble::{Channel, Route};
+use super::record::Wish;
 use super::tunnel::check_address;
 use super::{Config, Kind, PartConfig, Recovery, Shared};
 use crate::server::security::Security;
@@ -54,9 +56,12 @@ pub(super) struct PartState {
     pub(super) recovery: Option<Recovery>,
     /// Whether to warn if a peer turns out to have restored a different backup.
     pub(super) must_match_backup: bool,
-    /// The members that a part restored as a single node has yet to add. Includes this node until
-    /// the peers confirm the restore.
-    pub(super) pending_members: Mutex<Vec<NodeId>>,
+    /// Whether the part was restored as a single node, and the peers have yet to confirm that.
+    pub(super) is_restore_unconfirmed: AtomicBool,
+    /// Wakes the task that changes the members of the part.
+    pub(super) wake: Notify,
+    /// Why the last change of its members has failed at this host.
+    pub(super) obstacle: Mutex<Option<String>>,
     pub(super) dialed: Mutex<Dialed>,
     /// For a local part, the claims that the hosts remembered when it was opened. See `claims.rs`.
     pub(super) recalled: BTreeMap<NodeId, Claim>,
@@ -129,8 +134,35 @@ impl Part {
         self.0.host.identity().is_some()
     }
 
-    pub(crate) fn is_host_removed(&self) -> bool {
-        self.0.host.is_removed()
+    /// Returns whether this copy must take no work that no other host would have.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.0.host.is_draining() || self.is_dropping(self.node())
+    }
+
+    /// Returns whether `node` is being removed from the cluster or from this part, or has been.
+    pub(crate) fn is_dropping(&self, node: NodeId) -> bool {
+        let catalog = self.0.host.catalog.lock();
+        let wish = catalog.record().wish_of(self.name(), node);
+        catalog.record().is_draining(node) || matches!(wish, Some(Wish::Leaving(_) | Wish::Gone))
+    }
+
+    #[cfg(any(feature = "crdt", feature = "replication"))]
+    pub(crate) fn staying_hosts(&self) -> BTreeSet<NodeId> {
+        self.0.host.hosts().into_iter().filter(|node| !self.is_dropping(*node)).collect()
+    }
+
+    /// Returns whether this host has left the part since it got this directory.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.0.host.catalog.lock().is_outdated(self.name(), self.node())
+    }
+
+    /// Returns why the part cannot work until its host is restarted.
+    pub(super) fn why_restart(&self) -> Option<String> {
+        if self.0.hold.cause() == Some(Cause::Restart) {
+            return self.0.hold.reason();
+        }
+        let has_returned = self.is_outdated() && self.wish_for(self.node()) != Some(Wish::Gone);
+        has_returned.then(|| RETURNS_EMPTY.to_owned())
     }
 
     /// Returns the address of a present or removed host.
@@ -264,13 +296,9 @@ impl Part {
         self.0.host.host.get()?.upgrade()
     }
 
-    /// Returns whether `node` is among the peers that the part has set.
-    pub(super) fn dials(&self, node: NodeId) -> bool {
-        self.0.dialed.lock().addresses.contains_key(&node)
-    }
-
     pub(super) fn release(&self) {
         self.0.hold.release();
+        self.0.wake.notify_one();
         self.reconnect();
     }
 
@@ -312,6 +340,7 @@ impl Part {
             name,
             kind,
             members,
+            is_guessed: self.0.config.members.is_none(),
             peers: peers.keys().copied().collect(),
             is_restored: self.is_restore_unconfirmed(),
             has_data: *has_data,
@@ -353,6 +382,9 @@ impl fmt::Debug for Part {
         f.debug_tuple("Part").field(&self.0.name).finish()
     }
 }
+
+const RETURNS_EMPTY: &str = "this host was removed and added again: restart it, so that it can set \
+                             its old files aside";
 
 pub(crate) const REFUSED: &str = "most hosts belong to another cluster than this data directory: \
                                   correct the addresses, or start on the right directory or an \

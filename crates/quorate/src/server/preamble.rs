@@ -2,9 +2,12 @@
 //!
 //! ```text
 //! dialer     "QRTH" | u8 version = 2 | u8 channel | u8 length, at most 32 | name of the part
-//!            | u64 identity of the cluster between peers, and otherwise 0
+//!            | u64 identity of the cluster | u64 node | u64 incarnation of its directory
 //! listener   "QRTH" | u8 answer
 //! ```
+//!
+//! The three numbers are 0 except between peers. A part that keeps its data across a removal sends
+//! the highest incarnation.
 //!
 //! After the answer 0, the stream belongs to the part, and continues with TLS or the part's own
 //! handshake. The preamble is not encrypted, so both sides XOR its FNV-1a hash into the cluster
@@ -20,7 +23,15 @@ use quorate_transport::directory::StartError;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Preamble {
     pub(super) route: Route,
+    pub(super) origin: Origin,
+}
+
+/// The peer that dials.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(super) struct Origin {
     pub(super) identity: u64,
+    pub(super) node: u64,
+    pub(super) incarnation: u64,
 }
 
 /// The destination of a connection.
@@ -49,6 +60,8 @@ pub(super) enum Answer {
     OtherCluster = 4,
     /// The port is only for clients.
     NoPeers = 5,
+    /// The dialer has a directory from before its removal.
+    Superseded = 6,
 }
 
 impl Route {
@@ -72,16 +85,19 @@ impl Preamble {
         stream.read_exact(name).await.ok()?;
         let route = Route { channel, part: str::from_utf8(name).ok()?.to_owned() };
 
-        let mut identity = [0; 8];
-        stream.read_exact(&mut identity).await.ok()?;
-        Some(Self { route, identity: u64::from_le_bytes(identity) })
+        let mut numbers = [[0; 8]; 3];
+        stream.read_exact(numbers.as_flattened_mut()).await.ok()?;
+        let [identity, node, incarnation] = numbers.map(u64::from_le_bytes);
+        Some(Self { route, origin: Origin { identity, node, incarnation } })
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let Route { channel, part } = &self.route;
         let length = u8::try_from(part.len()).expect("the name was checked");
         let head = [VERSION, *channel as u8, length];
-        [&MAGIC[..], &head, part.as_bytes(), &self.identity.to_le_bytes()].concat()
+        let Origin { identity, node, incarnation } = self.origin;
+        let numbers = [identity, node, incarnation].map(u64::to_le_bytes);
+        [&MAGIC[..], &head, part.as_bytes(), numbers.as_flattened()].concat()
     }
 
     pub(super) fn hash(&self) -> u64 {
@@ -105,6 +121,8 @@ impl Preamble {
             return Ok(());
         } else if answer_is(Answer::OtherCluster) {
             "the host belongs to another cluster".to_owned()
+        } else if answer_is(Answer::Superseded) {
+            "this directory is from before a removal of its host: restart the host".to_owned()
         } else if answer_is(Answer::NoPeers) {
             "this port is for clients".to_owned()
         } else if answer_is(Answer::NoSuchPart) && *channel == Channel::Clients {

@@ -12,13 +12,14 @@ use quorate_core::Runtime as _;
 
 use super::bootstrap::{Cause, Decision, View};
 use super::catalog::{Catalog, key_of};
-use super::{MemberChange, Part, Shared};
+use super::{Part, Shared};
 
 impl Shared {
     /// Merges the peers' catalogs into this host's, and releases the parts that may start. A
     /// failure becomes a warning, and is retried after the next survey.
     pub(super) async fn reconcile(self: &Arc<Self>) {
         self.check_refusals();
+        self.follow_restore().await;
 
         let host = Arc::clone(self);
         let written = self.write_exclusively(async move {
@@ -41,8 +42,7 @@ impl Shared {
             // look as if it had lost its data, and would be held forever.
             let mut catalog = view.own.catalog;
             for part in host.active_parts() {
-                let key = key_of(part.name(), &part.0.kind, part.node());
-                catalog.parts.insert(key, part.members().clone());
+                part.list_in(&mut catalog);
             }
             outcome.and(host.save_catalog(catalog).await)
         });
@@ -53,29 +53,16 @@ impl Shared {
         self.context.set_warning("catalog", warning);
     }
 
-    /// Saves the addition, new address or removal of a host. The peers copy it in their next
-    /// survey.
-    pub(super) async fn change_host(self: &Arc<Self>, change: MemberChange) -> io::Result<()> {
-        let edited = self.edit_catalog(|catalog| {
-            let entry = catalog.hosts.entry(change.node()).or_default();
-            entry.version = entry.version.saturating_add(1);
-            entry.is_removed = matches!(change, MemberChange::Remove { .. });
-            if let MemberChange::Add { address, .. } = change {
-                entry.address = address.split_whitespace().collect();
-            }
-        });
-        edited.await
-    }
-
-    pub(super) async fn edit_catalog(
+    /// Returns the result of `edit` once the edited catalog is saved.
+    pub(super) async fn edit_catalog<T: Send + 'static>(
         self: &Arc<Self>,
-        edit: impl FnOnce(&mut Catalog) + Send + 'static,
-    ) -> io::Result<()> {
+        edit: impl FnOnce(&mut Catalog) -> T + Send + 'static,
+    ) -> io::Result<T> {
         let host = Arc::clone(self);
         let written = self.write_exclusively(async move {
             let mut catalog = host.context.catalog.lock().clone();
-            edit(&mut catalog);
-            host.save_catalog(catalog).await
+            let result = edit(&mut catalog);
+            host.save_catalog(catalog).await.map(|()| result)
         });
         written.await
     }
@@ -87,10 +74,10 @@ impl Shared {
 
     /// Runs `write` under `write_lock`, in a separate task and with a timeout. Canceling the caller
     /// therefore cannot interrupt a write, and a hung disk cannot block the status or a shutdown.
-    pub(super) async fn write_exclusively(
+    pub(super) async fn write_exclusively<T: Send + 'static>(
         &self,
-        write: impl Future<Output = io::Result<()>> + Send + 'static,
-    ) -> io::Result<()> {
+        write: impl Future<Output = io::Result<T>> + Send + 'static,
+    ) -> io::Result<T> {
         let runtime = &self.context.runtime;
         let stopped = || io::Error::other("the host has stopped");
         let written = async {
@@ -120,7 +107,7 @@ impl Shared {
                     let reason = format!("its directory cannot be written: {error}");
                     part.0.hold.explain(&reason, Cause::Data);
                 })?;
-                part.remove_pending_member(part.node()).await?;
+                part.confirm_restore().await?;
 
                 part.release();
                 self.surveyor.announce();
@@ -140,7 +127,8 @@ impl Shared {
     }
 
     /// Saves `catalog`, and only then publishes it in memory. The caller must hold `write_lock`.
-    async fn save_catalog(&self, catalog: Catalog) -> io::Result<()> {
+    async fn save_catalog(&self, mut catalog: Catalog) -> io::Result<()> {
+        catalog.drop_retired_parts();
         let former = self.context.catalog.lock().clone();
         // Until the host is established, release 0.1 must be able to open its directory again.
         if former == catalog || catalog.identity.is_none() {
@@ -148,7 +136,8 @@ impl Shared {
         }
 
         let has_joined = former.identity.is_none();
-        let has_new_hosts = former.hosts != catalog.hosts;
+        let has_new_hosts = former.record() != catalog.record();
+        let has_proposal = catalog.agreement.has_proposal();
         // Ignore the claims here. They change with every write of their part, so announcing them
         // would keep the hosts surveying each other without a pause.
         let has_news = catalog != Catalog { claims: catalog.claims.clone(), ..former };
@@ -164,6 +153,9 @@ impl Shared {
         if has_joined || has_new_hosts {
             self.report_new_hosts();
         }
+        if has_joined || has_new_hosts || has_proposal {
+            self.wake_steps.notify_one();
+        }
         if has_joined {
             for attached in self.attached() {
                 attached.part.reconnect();
@@ -173,6 +165,23 @@ impl Shared {
             self.surveyor.announce();
         }
         Ok(())
+    }
+}
+
+impl Part {
+    fn list_in(&self, catalog: &mut Catalog) {
+        let name = self.name();
+        let key = key_of(name, &self.0.kind, self.node());
+        let is_new = catalog.parts.insert(key, self.members().clone()).is_none();
+        let lacks_host = !catalog.record().listed().is_subset(self.members());
+        if is_new && lacks_host && self.0.config.members.is_some() {
+            catalog.limited.insert(name.to_owned());
+        }
+
+        if self.0.kind.returns_empty() {
+            let incarnation = catalog.record().incarnation_of(name, self.node());
+            catalog.incarnations.entry(name.to_owned()).or_insert(incarnation);
+        }
     }
 }
 

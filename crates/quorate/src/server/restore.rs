@@ -7,40 +7,44 @@
 //! ```text
 //! NAME/RESTORE.logs    a log image, from which the host recreates the part's logs
 //! NAME/RESTORE.state   a `Node` backup, from which the part starts as a single-node cluster
-//! NAME/REGROW          the members that this node has yet to add, such as `2,3`; includes
-//!                      the node itself until the other hosts have confirmed the restore
+//! NAME/REGROW          members such as `1,2,3`; with this node, it says that the other hosts have
+//!                      yet to confirm the restore
 //! NAME/RECOVERING      empty; a part without peers has yet to store that its data may be old
-//! host.recover         lines with a part name (`*` for all), then `survivor`, `loss` or `anew`
+//! host.recover         lines with a part name (`*` for all), then `survivor`, `loss` or `anew`;
+//!                      `_host` stands for the record; a line stays until its part has recovered
 //! ```
 
+mod online;
 mod resume;
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Seek};
-use std::time::UNIX_EPOCH;
 
 use quorate_core::{Disk as _, File as _, NodeId};
 use quorate_transport::any_runtime::background_runtime;
 use quorate_transport::directory::StartError;
-use quorate_wal::data_dir::{DataDir, Place};
+use quorate_wal::data_dir::{DataDir, HOST_DIRECTORY, Place};
 
 use super::admin::Selection;
-use super::backup::{Block, BlockReader, Form, Section};
+use super::backup::{Block, BlockReader, Form, Outline, Section};
 use super::bootstrap::list;
 use super::catalog::members_text;
 use super::disks::Disks;
 use super::opening::has_data;
 use super::part_file::PartFile;
 use super::preamble::check_part_name;
+use super::record::Version;
 use super::root::HostDirectory;
 use crate::server::{AdminError, BackupInfo, Config, HostBuilder};
 
+pub(super) use self::online::{RestoreStep, Staged, resume_restore};
 pub use self::resume::Recovery;
-pub(super) use self::resume::{Recoveries, import_restored, mark_recovery, read_pending_members};
+pub(super) use self::resume::{Recoveries, import_restored, is_restore_unconfirmed, mark_recovery};
 
 impl HostBuilder {
     /// Restores this host's data from a [backup](crate::Host::backup). An empty `parts` selects all
     /// parts. This call blocks. Run it on every host while they are stopped, and then start them.
+    /// [`Host::restore`](crate::Host::restore) does the same for all hosts at once.
     ///
     /// The whole backup is verified first, and an interrupted restore can be retried. Until the
     /// parts have started, the disk needs room for two copies of the data.
@@ -56,74 +60,25 @@ impl HostBuilder {
     /// has been changed.
     pub fn restore(
         self,
-        mut backup: impl Read + Seek,
+        backup: impl Read + Seek,
         parts: &[&str],
     ) -> Result<BackupInfo, AdminError> {
-        // First pass: verify the backup and the directories.
-        let mut outline = BlockReader::open(&mut backup)?.into_outline()?;
-        let selection = Selection::of(parts);
-        selection
-            .check(outline.info.parts.keys().map(String::as_str))
-            .map_err(AdminError::failed)?;
-        outline.info.parts.retain(|name, _| selection.includes(name));
-
+        let verified = Verified::read(backup, parts)?;
         let (config, disks) = self.into_disks()?;
         let mut root = HostDirectory::open(&config, &disks)?;
-        for section in
-            outline.sections.iter().filter(|section| selection.includes(&section.file.name))
-        {
-            check_restorable(section, &config, &disks.of_part(&section.file.name)?)?;
-        }
-
-        // A restore of everything founds a new cluster, so that no directory of the former one, or
-        // of another restore, can join it.
-        let is_in_backup = |name| outline.info.parts.contains_key(name);
-        let is_whole = parts.is_empty() && root.stored_parts.keys().all(is_in_backup);
-        // Only a restored part marks the catalog as waiting for its new identity.
-        let has_parts = !outline.info.parts.is_empty();
-        let founds_cluster = root.catalog.awaits_new_identity() || (is_whole && has_parts);
-
-        // Save the catalog first. If the restore is interrupted, it keeps the parts from
-        // bootstrapping as new, empty ones.
-        root.catalog.identity = root.catalog.identity.or_else(|| root.old_data?.identity);
-        root.catalog.merge(&outline.catalog);
-        if founds_cluster {
-            root.catalog.forget_cluster();
-        } else if let Some(identity) = root.catalog.identity {
-            root.catalog.found(identity, &config.peers);
-        }
-        let time = outline.info.time.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        for name in outline.info.parts.keys() {
-            root.catalog.note_restore(name, millis);
-        }
-        root.catalog.save(&disks.of_host()?)?;
-
-        // Second pass: copy the sections that belong to this host.
-        backup.rewind()?;
-        let mut blocks = BlockReader::open(backup)?;
-        let mut block = blocks.next_block()?;
-        loop {
-            block = match block {
-                Block::Section(section)
-                    if selection.includes(&section.file.name)
-                        && is_for_this_host(&section, &config) =>
-                {
-                    let directory = DataDir::create(disks.of_part(&section.file.name)?)?;
-                    copy_section(section, &config, &mut blocks, &directory)?
-                }
-                Block::End { .. } => return Ok(outline.info),
-                _ => blocks.next_block()?,
-            };
-        }
+        verified.restore_into(&config, &disks, &mut root)
     }
 
     /// Makes the next start continue with the data that is left. Writes that were only on the lost
     /// disks are gone. An empty `parts` selects all parts. This call blocks.
     ///
     /// If most disks are lost, stop all hosts, and keep only the directory of the `survivor`. Call
-    /// this for each host, start them, and [add](crate::Host::add) the empty ones. If a majority
-    /// still runs a part when the survivor starts, that part is not recovered.
+    /// this for each host, and start them in any order. The empty ones then join again. If a
+    /// majority still runs a part when the survivor starts, that part is not recovered. The request
+    /// stays stored until each part has carried it out.
+    ///
+    /// With the name `_host` as the only part, the survivor recovers nothing but the list of hosts.
+    /// Use that if the parts work, but too few hosts are left to change the members.
     ///
     /// Without a `survivor`, this host only accepts that the parts have lost data: their logs may
     /// be corrupt, old copies, or empty. The other hosts can keep running. A part that is empty at
@@ -136,7 +91,8 @@ impl HostBuilder {
         if let Some(unknown) = survivor.filter(|node| !self.config.peers.contains_key(node)) {
             return Err(AdminError::failed(format!("{unknown} is not among the `peers`")));
         }
-        for name in parts {
+        let named = Vec::from_iter(parts.iter().copied().filter(|name| *name != HOST_DIRECTORY));
+        for name in &named {
             check_part_name(name)?;
         }
 
@@ -150,19 +106,22 @@ impl HostBuilder {
         // A wiped host has no catalog against which to check the names.
         if root.catalog.identity.is_some() {
             let known = root.catalog.names_at(config.node);
-            Selection::of(parts).check(known).map_err(AdminError::failed)?;
+            Selection::of(&named).check(known).map_err(AdminError::failed)?;
         }
 
         // Append, so that earlier commands for other parts still apply.
         let directory = DataDir::new(disks.of_host()?.open()?);
         let role = match survivor {
             _ if is_survivor => SURVIVOR,
-            Some(_) => "loss",
+            Some(_) => LOSS,
             None => ANEW,
         };
         let mut text = directory.read(RECOVER)?.unwrap_or_default();
-        for name in if parts.is_empty() { &[ALL_PARTS] } else { parts } {
+        for name in if parts.is_empty() { &[ALL_PARTS] } else { &named[..] } {
             text.extend_from_slice(format!("{name} {role}\n").as_bytes());
+        }
+        if is_survivor {
+            text.extend_from_slice(format!("{HOST_DIRECTORY} {SURVIVOR}\n").as_bytes());
         }
         Ok(directory.replace(RECOVER, &text)?)
     }
@@ -173,6 +132,83 @@ impl HostBuilder {
             self.runtime.map_or_else(background_runtime, Ok).map_err(StartError::Thread)?;
         let disks = Disks::locate(&self.config, &runtime, self.open_disk)?;
         Ok((self.config, disks))
+    }
+}
+
+/// A backup that has been read once, and is intact.
+struct Verified<R> {
+    backup: R,
+    /// Its `info` has only the selected parts.
+    outline: Outline,
+    selection: Selection,
+}
+
+impl<R: Read + Seek> Verified<R> {
+    fn read(mut backup: R, parts: &[&str]) -> Result<Self, AdminError> {
+        let mut outline = BlockReader::open(&mut backup)?.into_outline()?;
+        let selection = Selection::of(parts);
+        selection
+            .check(outline.info.parts.keys().map(String::as_str))
+            .map_err(AdminError::failed)?;
+        outline.info.parts.retain(|name, _| selection.includes(name));
+        Ok(Self { backup, outline, selection })
+    }
+
+    fn restore_into(
+        self,
+        config: &Config,
+        disks: &Disks,
+        root: &mut HostDirectory,
+    ) -> Result<BackupInfo, AdminError> {
+        let Self { mut backup, outline, selection } = self;
+        for section in
+            outline.sections.iter().filter(|section| selection.includes(&section.file.name))
+        {
+            check_restorable(section, config, &disks.of_part(&section.file.name)?)?;
+        }
+
+        // A restore of everything founds a new cluster, so that no directory of the former one, or
+        // of another restore, can join it.
+        let is_in_backup = |name| outline.info.parts.contains_key(name);
+        let is_whole = selection.parts.is_empty() && root.stored_parts.keys().all(is_in_backup);
+        // Only a restored part marks the catalog as waiting for its new identity.
+        let has_parts = !outline.info.parts.is_empty();
+        let founds_cluster = root.catalog.awaits_new_identity() || (is_whole && has_parts);
+
+        // Save the catalog first. If the restore is interrupted, it keeps the parts from
+        // bootstrapping as new, empty ones.
+        root.catalog.identity = root.catalog.identity.or_else(|| root.old_data.as_ref()?.identity);
+        root.catalog.merge(&outline.catalog);
+        if founds_cluster {
+            root.catalog.forget_cluster();
+        } else if root.catalog.record().version == Version::default() {
+            // Without a decided record, this host may have lost its votes on one.
+            root.catalog.agreement.abstains = true;
+            root.catalog.agreement.record.found(&config.peers, false);
+        }
+        let millis = online::millis_of(&outline.info);
+        for name in outline.info.parts.keys() {
+            root.catalog.note_restore(name, millis);
+        }
+        root.catalog.save(&disks.of_host()?)?;
+
+        // Copy the sections that belong to this host.
+        backup.rewind()?;
+        let mut blocks = BlockReader::open(backup)?;
+        let mut block = blocks.next_block()?;
+        loop {
+            block = match block {
+                Block::Section(section)
+                    if selection.includes(&section.file.name)
+                        && is_for_this_host(&section, config) =>
+                {
+                    let directory = DataDir::create(disks.of_part(&section.file.name)?)?;
+                    copy_section(section, config, &mut blocks, &directory)?
+                }
+                Block::End { .. } => return Ok(outline.info),
+                _ => blocks.next_block()?,
+            };
+        }
     }
 }
 
@@ -284,4 +320,5 @@ const RECOVERING: &str = "RECOVERING";
 const RECOVER: &str = "host.recover";
 pub(super) const ALL_PARTS: &str = "*";
 const SURVIVOR: &str = "survivor";
+const LOSS: &str = "loss";
 const ANEW: &str = "anew";

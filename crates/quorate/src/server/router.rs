@@ -15,13 +15,14 @@ use std::time::Duration;
 use futures::future::{AbortHandle, Abortable, BoxFuture, pending};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use parking_lot::Mutex;
-use quorate_core::Runtime as _;
+use quorate_core::{NodeId, Runtime as _};
 use quorate_transport::any_runtime::{AnyListener, AnyRuntime, AnyStream};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{self, OwnedPermit};
 
 use super::bootstrap::Hold;
-use super::preamble::{Answer, Channel, Preamble, Route};
+use super::preamble::{Answer, Channel, Origin, Preamble, Route};
+use super::record::Record;
 
 pub(super) struct Router {
     runtime: AnyRuntime,
@@ -33,6 +34,7 @@ struct State {
     routes: BTreeMap<Route, Destination>,
     /// `None` until the host belongs to a cluster.
     identity: Option<u64>,
+    record: Record,
     /// The connections that have sent no preamble yet, by their order of arrival.
     unrouted: BTreeMap<u64, AbortHandle>,
     /// The number of connections so far, which provides the keys of `unrouted`.
@@ -62,8 +64,10 @@ impl Router {
         Self { runtime, state: Mutex::default() }
     }
 
-    pub(super) fn set_identity(&self, identity: Option<u64>) {
-        self.state.lock().identity = identity;
+    pub(super) fn set_cluster(&self, identity: Option<u64>, record: Record) {
+        let mut state = self.state.lock();
+        state.identity = identity;
+        state.record = record;
     }
 
     /// Registers a route, replacing any from an earlier run of the part. The route refuses
@@ -181,8 +185,12 @@ impl Router {
             if callers == Callers::NoPeers {
                 return Err(Answer::NoPeers);
             }
-            if state.identity.ok_or(Answer::NotReady)? != preamble.identity {
+            let Origin { identity, node, incarnation } = preamble.origin;
+            if state.identity.ok_or(Answer::NotReady)? != identity {
                 return Err(Answer::OtherCluster);
+            }
+            if state.record.supersedes(&preamble.route.part, NodeId(node), incarnation) {
+                return Err(Answer::Superseded);
             }
         }
 

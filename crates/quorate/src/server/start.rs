@@ -25,7 +25,7 @@ use super::config::invalid;
 use super::context::{Context, failed};
 use super::disks::Disks;
 use super::dropped::{register, wait_for_dropped_hosts};
-use super::restore::Recoveries;
+use super::restore::{Recoveries, Staged, resume_restore};
 use super::root::HostDirectory;
 use super::router::{Callers, NO_ADDRESS, Router};
 use super::survey::Surveyor;
@@ -65,7 +65,8 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
         let own_config = config.clone();
         let own_runtime = runtime.clone();
         let opened = runtime.blocking(move || open_root(&own_config, &own_runtime, open_disk));
-        let (disks, root, recoveries) = opened.await.map_err(StartError::Thread)??;
+        let OpenRoot { disks, root, recoveries, staged } =
+            opened.await.map_err(StartError::Thread)??;
         let HostDirectory { lock, catalog, old_data, stored_parts, .. } = root;
 
         let pump = network.pump.take();
@@ -77,7 +78,7 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
         }
         context.set_catalog(catalog);
         *context.old_data.lock() = old_data;
-        let shared = Shared::new(context, stored_parts, recoveries);
+        let shared = Shared::new(context, stored_parts, recoveries, staged);
 
         // Answer other hosts, operators and probes, until the parts have stopped.
         let context = &shared.context;
@@ -85,6 +86,10 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
         services.extend(pump.map(|pump| run_transport(pump, Arc::clone(context)).boxed()));
         services.push(admin::serve(&shared).boxed());
         services.push(Arc::clone(&shared).keep_surveying().boxed());
+        services.push(Arc::clone(&shared).keep_advancing().boxed());
+        services.push(Arc::clone(&shared).keep_backing_up().boxed());
+        #[cfg(feature = "toml")]
+        services.push(Arc::clone(&shared).keep_reading_replicas().boxed());
         #[cfg(feature = "http")]
         services.extend(http_port.map(|port| port.serve(shared.clone())));
 
@@ -103,6 +108,7 @@ pub(super) fn start(builder: HostBuilder) -> BoxFuture<'static, Result<Host, Sta
 
         // Join a cluster, or learn that the peers refuse this host, before any part is opened.
         host.shared.first_survey().await;
+        host.shared.resume_recovery().await;
         Ok(host)
     })
 }
@@ -168,6 +174,7 @@ async fn open_http_port(
 fn new_context(config: Config, runtime: AnyRuntime, network: Network, disks: Disks) -> Context {
     let Network { security, router, peer_runtime, address, client_address, .. } = network;
     let context = Context {
+        replicas: Mutex::new(config.declared.as_ref().map(|declared| declared.replicas)),
         config,
         runtime,
         peer_runtime,
@@ -198,6 +205,7 @@ impl Shared {
         context: Context,
         stored: BTreeMap<String, String>,
         recoveries: Recoveries,
+        staged: Staged,
     ) -> Arc<Self> {
         Arc::new_cyclic(|shared| {
             context.host.get_or_init(|| Weak::clone(shared));
@@ -210,6 +218,11 @@ impl Shared {
                 recoveries: Mutex::new(recoveries),
                 open_changes: AtomicUsize::new(0),
                 write_lock: Arc::default(),
+                proposing: tokio::sync::Mutex::default(),
+                wake_steps: tokio::sync::Notify::new(),
+                obstacles: Mutex::default(),
+                staged: staged.into(),
+                backed_up_at: Mutex::default(),
             }
         })
     }
@@ -260,16 +273,34 @@ pub(super) fn check_protected(
     Err(invalid("tls", reason))
 }
 
-/// Locks the host's directory, and takes any pending recovery requests. Blocks on disk I/O.
+/// The locked directory of a host, and the requests that wait in it.
+struct OpenRoot {
+    disks: Disks,
+    root: HostDirectory,
+    recoveries: Recoveries,
+    staged: Staged,
+}
+
+/// Locks the host's directory, and finishes a restore that waits there. Blocks on disk I/O.
 fn open_root(
     config: &Config,
     runtime: &AnyRuntime,
     open_disk: Option<OpenDisk>,
-) -> Result<(Disks, HostDirectory, Recoveries), StartError> {
+) -> Result<OpenRoot, StartError> {
     let disks = Disks::locate(config, runtime, open_disk)?;
-    let root = HostDirectory::open(config, &disks)?;
-    let recoveries = Recoveries::take_from(&root.files).map_err(failed(&root.files.place()))?;
-    Ok((disks, root, recoveries))
+    let mut root = HostDirectory::open(config, &disks)?;
+    let place = root.files.place();
+
+    let resumed = resume_restore(config, &disks, &mut root).map_err(std::io::Error::other);
+    let mut staged = resumed.map_err(failed(&place))?;
+    if staged == Staged::Committed {
+        // The catalog and the parts have changed.
+        drop(root);
+        root = HostDirectory::open(config, &disks)?;
+        staged = Staged::Nothing;
+    }
+    let recoveries = Recoveries::read(&root.files).map_err(failed(&place))?;
+    Ok(OpenRoot { disks, root, recoveries, staged })
 }
 
 /// Runs the services until `stop` is closed and the parts have stopped.
@@ -302,18 +333,18 @@ async fn run(shared: Arc<Shared>, services: Services, mut stop: UnboundedReceive
     select(pin!(stop_parts), services.collect::<()>()).await;
 }
 
-/// Returns whether a part has lost its membership, and then removes this host from the catalog. A
-/// program stops its host as soon as the part has ended, which may be before the removal is stored.
+/// Returns whether a part has lost its membership, and then waits until the record says so. A
+/// program stops its host as soon as the part has ended, and the record may need this host's vote.
 async fn finish_own_removal(shared: &Shared) -> bool {
-    let removed = shared.attached().into_iter().find(|it| it.operations.was_removed());
-    let Some(removed) = removed else { return false };
+    if !shared.attached().iter().any(|it| it.operations.was_removed()) {
+        return false;
+    }
 
     let runtime = &shared.context.runtime;
     let finishing = async {
-        while shared.open_changes.load(Ordering::Relaxed) > 0 {
+        while shared.agreement().record.changing().contains(&shared.context.config.node) {
             runtime.sleep(POLL_INTERVAL).await;
         }
-        removed.part.unlist_host(removed.part.node()).await;
     };
     runtime.within(ANSWER_WITHIN, finishing).await;
     true

@@ -33,12 +33,17 @@ impl StoppedHost {
     }
 
     /// Lets the host serve without its peers, after a restore or a recovery of its only part. A
-    /// host that is established keeps its identity. Blocks on disk I/O.
+    /// host that is established keeps its identity, and the others join it again. Blocks on disk
+    /// I/O.
     pub(crate) fn establish(self) -> Result<(), StartError> {
         let HostDirectory { mut catalog, old_data, lock: _lock, .. } = self.root;
         let runtime = background_runtime().map_err(StartError::Thread)?;
         let stored = catalog.identity.or_else(|| old_data?.identity);
-        catalog.found(stored.unwrap_or_else(|| runtime.random().max(1)), &self.config.peers);
+        catalog.found(stored.unwrap_or_else(|| runtime.random().max(1)));
+        catalog.agreement.overrule(|record| {
+            record.found(&self.config.peers, true);
+            record.recover(self.config.node, true);
+        });
 
         let place = self.disks.of_host()?;
         catalog.save(&place).map_err(failed(&place))

@@ -40,6 +40,8 @@ struct State {
     verified: BTreeMap<NodeId, rpc::Client>,
     /// The identity of each peer whose last answer came from another cluster, or 0 if it has none.
     foreign: BTreeMap<NodeId, u64>,
+    /// A further address of each host that is being added.
+    candidates: BTreeMap<NodeId, String>,
     /// See `View::invitations`.
     invitations: BTreeMap<NodeId, u64>,
 }
@@ -111,6 +113,7 @@ impl Shared {
                 if has_changed {
                     self.check_claims();
                     self.reconcile().await;
+                    self.wake_changes();
                 }
             }
 
@@ -118,7 +121,6 @@ impl Shared {
             self.collect_claims().await;
             self.forget_deleted_parts().await;
             self.introduce_host().await;
-            self.find_unknown_members().await;
 
             let pause = exponential_backoff(PAUSE_MIN, PAUSE_MAX, quiet_rounds);
             let woken = self.context.runtime.within(pause, self.surveyor.wake.notified()).await;
@@ -135,6 +137,42 @@ impl Shared {
         }
     }
 
+    /// Lets `peer` survey this host and store the news, and returns its answer afterwards.
+    pub(super) async fn exchange_with(&self, peer: NodeId) -> Option<Survey> {
+        let from = self.context.config.node;
+        let request = Request::Exchange { from, invitation: self.invitation_for(peer) };
+        self.send_survey(peer, &request).await.0.ok()
+    }
+
+    /// The other side of `exchange_with`.
+    pub(super) async fn handle_exchange(self: &Arc<Self>, from: NodeId) {
+        if !self.peers().contains(&from) {
+            // The known peers may have the record that lists the caller.
+            return self.surveyor.ask_soon();
+        }
+        let has_changed = self.ask(from).await;
+        self.reconcile().await;
+        if has_changed {
+            self.wake_changes();
+        }
+    }
+
+    /// Also dials `node` at `address` during `update`, which may need that host for its majority.
+    pub(super) async fn with_candidate<T>(
+        &self,
+        node: NodeId,
+        address: String,
+        update: impl Future<Output = T>,
+    ) -> T {
+        if !self.context.has_user_transport {
+            self.surveyor.state.lock().candidates.insert(node, address);
+        }
+        let _remove = scopeguard::guard((), |()| {
+            self.surveyor.state.lock().candidates.remove(&node);
+        });
+        update.await
+    }
+
     pub(super) fn client_of(&self, peer: NodeId) -> Option<rpc::Client> {
         self.surveyor.state.lock().verified.get(&peer).cloned()
     }
@@ -148,7 +186,7 @@ impl Shared {
 
         let is_empty = |part: &Part| part.0.hold.is_held() && !part.has_data();
         let parts = self.attached().into_iter().map(|attached| attached.part);
-        let empty = parts.filter(is_empty).map(|part| part.name().to_owned()).collect();
+        let empty = parts.filter(is_empty).map(|part| part.active_file()).collect();
 
         let old_data = self.context.old_data.lock().clone().filter(|_| catalog.identity.is_none());
 
@@ -165,6 +203,7 @@ impl Shared {
             active,
             empty,
             planned: planned.collect(),
+            replicas: *self.context.replicas.lock(),
             survivors: self.recoveries.lock().survivors(),
         }
     }
@@ -182,16 +221,25 @@ impl Shared {
             }
         }
         let invitations = self.surveyor.state.lock().invitations.clone();
-        let unused = self.registry.lock().unused();
+        let mut unused = self.registry.lock().unused();
+        unused.retain(|name, _| !own.catalog.record().retired.contains(name));
         View { own, hosts: self.context.hosts(), invitations, answers, unused }
     }
 
     /// Asks one peer. Returns whether the outcome differs from the last one.
     async fn ask(&self, peer: NodeId) -> bool {
         let has_news = self.surveyor.state.lock().informed.insert(peer);
-        let addresses = self.context.addresses_of(peer);
+        let request = Request::Survey { has_news, invitation: self.invitation_for(peer) };
+        self.send_survey(peer, &request).await.1
+    }
+
+    /// Returns the outcome of `request`, and whether it differs from the last one.
+    async fn send_survey(&self, peer: NodeId, request: &Request) -> (Result<Survey, String>, bool) {
+        let mut addresses = self.context.addresses_of(peer);
+        let candidate = self.surveyor.state.lock().candidates.get(&peer).cloned();
+        addresses.extend(candidate.filter(|address| !addresses.contains(address)));
         let mut calls: FuturesUnordered<_> =
-            addresses.iter().map(|address| self.call_survey(peer, address, has_news)).collect();
+            addresses.iter().map(|address| self.call_survey(address, request)).collect();
 
         // Take the first address that answers, or else the last error.
         let mut outcome = Err("it has no address".to_owned());
@@ -220,32 +268,27 @@ impl Shared {
                 Err(reason) => tracing::warn!(node, peer = peer.0, reason, "host unreachable"),
             }
         }
-        former != Some(outcome)
+        let has_changed = former.as_ref() != Some(&outcome);
+        (outcome, has_changed)
     }
 
     /// Surveys the host at `address`, and checks that it is `peer` and belongs to this cluster.
-    pub(super) async fn ask_at(
-        &self,
-        peer: NodeId,
-        address: &str,
-        has_news: bool,
-    ) -> Result<Survey, String> {
-        self.check_answer(peer, self.call_survey(peer, address, has_news).await?)
+    pub(super) async fn ask_at(&self, peer: NodeId, address: &str) -> Result<Survey, String> {
+        let request = Request::Survey { has_news: false, invitation: self.invitation_for(peer) };
+        self.check_answer(peer, self.call_survey(address, &request).await?)
     }
 
     async fn call_survey<'a>(
         &self,
-        peer: NodeId,
         address: &'a str,
-        has_news: bool,
+        request: &Request,
     ) -> Result<Answer<'a>, String> {
         let context = &self.context;
         let cached = self.surveyor.state.lock().clients.get(address).cloned();
         let client = cached.unwrap_or_else(|| {
             admin::connect(&context.peer_runtime, address, context.security.peer_rpc_config())
         });
-        let request = Request::Survey { has_news, invitation: self.invitation_for(peer) };
-        let call = admin::call::<Survey>(&client, &request, Duration::MAX);
+        let call = admin::call::<Survey>(&client, request, Duration::MAX);
         let answer = context.runtime.within(ANSWER_WITHIN, call).await;
 
         // Discard a failed client, which would return the same error during its backoff. Keep one
@@ -299,12 +342,13 @@ impl Shared {
 
     fn invitation_for(&self, peer: NodeId) -> Option<Invitation> {
         let catalog = self.context.catalog.lock();
-        let identity = catalog.identity.filter(|_| catalog.lists(peer))?;
+        let identity = catalog.identity.filter(|_| catalog.record().lists(peer))?;
         Some(Invitation { identity, from: self.context.config.node, to: peer })
     }
 
-    pub(super) fn note_invitation(&self, Invitation { identity, from, .. }: Invitation) {
-        if self.context.identity().is_some() {
+    pub(super) fn note_invitation(&self, invitation: Option<Invitation>) {
+        let Some(Invitation { identity, from, to }) = invitation else { return };
+        if to != self.context.config.node || self.context.identity().is_some() {
             return;
         }
 
@@ -330,6 +374,7 @@ impl Shared {
 
     pub(super) fn peers(&self) -> BTreeSet<NodeId> {
         let mut hosts = &self.context.hosts() | &self.context.unlisted_peers();
+        hosts.extend(self.context.declared_hosts().into_iter().flatten());
         hosts.remove(&self.context.config.node);
         hosts
     }
@@ -338,6 +383,7 @@ impl Shared {
     pub(super) fn active_parts(&self) -> Vec<Part> {
         let mut parts: Vec<Part> = self.attached().into_iter().map(|it| it.part).collect();
         parts.retain(|part| !part.0.hold.is_held() && part.0.kind.members != Members::Stateless);
+        parts.retain(|part| !part.is_outdated());
         parts
     }
 }

@@ -82,11 +82,13 @@ impl<R: Resource> Participant<R> {
                 is_disk_full: false,
                 environment: boot.environment,
             };
-            if !boot.has_lost_records {
-                return Ok((Ledger::new(settings, boot.records, boot.now)?, waiting));
-            }
-
-            let (ledger, lost) = Ledger::salvage(settings, boot.records, boot.now)?;
+            let (mut ledger, lost) = if boot.has_lost_records {
+                Ledger::salvage(settings, boot.records, boot.now)?
+            } else {
+                (Ledger::new(settings, boot.records, boot.now)?, Vec::new())
+            };
+            // A peer may ask for a vote before the host has attached the part.
+            ledger.set_leaving(waiting.environment.part().is_draining());
             if !lost.is_empty() {
                 let warning = format!(
                     "the resource lacks the commits {lost:?} of this node, counted from 1: once \

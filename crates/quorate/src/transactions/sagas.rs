@@ -7,10 +7,10 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures::channel::{mpsc, oneshot};
-use futures::future::{BoxFuture, FutureExt as _, join, select};
+use futures::future::{BoxFuture, FutureExt as _, join, ready, select};
 use futures::lock::Mutex;
 use futures::{SinkExt as _, StreamExt as _};
-use quorate_core::RequestError;
+use quorate_core::{NodeId, RequestError};
 use quorate_transactions::saga::host::{self, Command, Dispatcher, Launch, Runner, Worker};
 use quorate_transactions::saga::{Config, Executor};
 use quorate_transport::any_runtime::{AnyRuntime, current_runtime};
@@ -18,7 +18,7 @@ use quorate_transport::directory::{StartError, StopError};
 use quorate_wal::data_dir::OnRollback;
 
 use crate::running::{CoreConfig, Family, Running};
-use crate::server::{Host, Kind, Members, Part, PartStatus, Value, gauge};
+use crate::server::{Host, Kind, Members, Part, PartStatus, Risk, Value, gauge};
 
 type Hosted = Running<Executor, Dispatcher>;
 
@@ -77,13 +77,13 @@ fn spawn(running: &Hosted, worker: Worker) -> Result<SagasPart, StartError> {
         running.spawn_for_user(|running| async {
             join(serve(running, worker, own), pinged.map(drop).collect::<()>()).await;
         })?;
-        return Ok(SagasPart { pings: Some(Mutex::new(pings)) });
+        return Ok(SagasPart { running: running.clone(), pings: Some(Mutex::new(pings)) });
     }
 
     let of_user = if own.is_simulated() { Ok(own) } else { current_runtime() };
     let of_user = of_user.map_err(StartError::Thread)?;
     running.spawn(|running| serve(running, worker, of_user));
-    Ok(SagasPart { pings: None })
+    Ok(SagasPart { running: running.clone(), pings: None })
 }
 
 /// Runs `worker`, unless the part is held or its directory is an old copy.
@@ -181,6 +181,7 @@ impl Runner for OnHost {
 }
 
 struct SagasPart {
+    running: Hosted,
     /// The thread of the steps drops each ping, unless a step blocks it. Functions have no such
     /// thread.
     pings: Option<Mutex<mpsc::Sender<oneshot::Sender<()>>>>,
@@ -209,23 +210,22 @@ impl Family<Executor, Dispatcher> for SagasPart {
         }
     }
 
-    /// No other host could continue an open saga.
-    fn prepare_removal(executor: &mut Executor, _: &mut Dispatcher) -> Result<(), String> {
-        // This also holds if the removal is forced.
-        executor.set_leaving(true);
-
-        let open = executor.open_count();
-        if open > 0 {
-            return Err(format!(
-                "it has the only copy of {open} open sagas: send it no new ones and let these end, \
-                 or use force"
-            ));
-        }
-        Ok(())
+    fn set_draining(executor: &mut Executor, _: &mut Dispatcher, is_draining: bool) {
+        executor.set_leaving(is_draining);
     }
 
-    fn cancel_removal(executor: &mut Executor, _: &mut Dispatcher) {
-        executor.set_leaving(false);
+    /// No other host could continue an open saga.
+    fn drain(&self, _: &Part) -> BoxFuture<'_, Risk> {
+        let open = self.running.at_once(|executor, _| executor.open_count());
+        Box::pin(open.map(|open| match open {
+            Ok(0) => Risk::Safe,
+            Ok(open) => Risk::Loss(format!("it has the only copy of {open} open sagas")),
+            Err(_) => Risk::Unsure("it has stopped".to_owned()),
+        }))
+    }
+
+    fn loss_without(&self, _: &Part, _: NodeId, _: bool) -> BoxFuture<'_, Risk> {
+        ready(Risk::Safe).boxed()
     }
 
     fn metrics(executor: &mut Executor, _: &mut Dispatcher) -> String {

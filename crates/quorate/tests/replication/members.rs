@@ -37,7 +37,7 @@ async fn replace_all_founders(mut log: Log) {
     // It returns with its old peers, and learns of its removal.
     log.start(0, &[0, 1, 2]).await;
     log.shows(0, "was removed").await;
-    until(async || matches!(log.nodes[&0].read(Index(1)).await, Err(ReadError::NotAReplica))).await;
+    assert!(matches!(log.nodes[&0].read(Index(1)).await, Err(ReadError::NotReady { .. })));
     log.stop(0).await;
 
     log.add(5, &[1, 2, 3, 4, 5]).await;
@@ -120,7 +120,6 @@ async fn harmful_changes_are_refused_and_change_nothing() {
     log.check(&[0, 1, 2]).await;
 
     log.remove(1).await;
-    refused(log.nodes[&2].add_member(NodeId(1), log.site.address(1)).await, "use a new id");
     log.stop(1).await;
     refused(log.nodes[&2].remove_member(NodeId(0)).await, "add another one first");
     log.add(4, &[0, 2, 4]).await;
@@ -187,7 +186,9 @@ async fn a_later_member_recovers_the_log_with_new_founders() {
     let mut log = Log::new(None).await;
     log.add(3, &[0, 1, 2, 3]).await;
     log.check(&[0, 1, 2, 3]).await;
-    log.nodes.clear();
+    for id in 0..4 {
+        log.stop(id).await;
+    }
 
     let config = node_config(&log.site, 3, &[3, 4]);
     let recover = |founders| Replica::recover(config.clone(), move |it| tune(it, founders));

@@ -13,6 +13,7 @@ use quorate_replication::leaderless::{Failed, Refused};
 
 use crate::hosts::simulate;
 use crate::replication::node_config;
+use crate::replication::store_members::bare::Bare;
 
 #[tokio::test]
 async fn a_store_survives_a_stopped_node_a_lost_directory_and_a_restart() {
@@ -51,7 +52,7 @@ fn requests_above_the_limit_wait_in_their_order() {
 #[tokio::test]
 async fn a_new_replica_names_the_peers_for_which_it_waits() {
     let site = Site::new();
-    let _without_store = Host::start(node_config(&site, 2, &[1, 2])).await.unwrap();
+    let _of_another_store = Bare::start(node_config(&site, 2, &[1, 2]), &[2]).await;
     let store = Store::start_with(node_config(&site, 1, &[1, 2]), |settings| {
         settings.request_timeout = Duration::from_millis(200);
         settings.max_requests = 1;

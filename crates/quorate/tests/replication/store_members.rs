@@ -1,6 +1,6 @@
 //! Hosted stores that join and leave, on sockets and files.
 
-mod bare;
+pub(super) mod bare;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -32,8 +32,8 @@ async fn all_founders_are_replaced_under_load() {
     // The expelled node returns with its old peers, and then also without its directory.
     cluster.start(0, &[0, 1, 2]).await;
     cluster.shows(0, "was removed").await;
-    assert_eq!(cluster.nodes[&0].put("k", "v", One).await, Err(Refused::NoMember.into()));
-    assert_eq!(cluster.nodes[&0].ready().await, Err(Refused::NoMember.into()));
+    assert_eq!(cluster.nodes[&0].put("k", "v", One).await, Err(Refused::Held.into()));
+    assert!(cluster.site.directory(0).join("main/set-aside-1").exists());
     cluster.stop(0).await;
     cluster.site.empty(0);
     cluster.start(0, &[0, 1, 2]).await;
@@ -179,7 +179,7 @@ async fn a_stuck_addition_outlives_its_future_costs_no_quorum_and_is_undone() {
     cluster.under_load(async || cluster.nodes[&1].remove_member(NodeId(3)).await).await;
     cluster.start(0, &[0, 1, 2]).await;
     cluster.check().await;
-    refused(cluster.nodes[&0].add_member(NodeId(3), &address).await, "use a new id");
+    assert!(!cluster.nodes[&0].members().contains(&NodeId(3)));
 }
 
 #[tokio::test]

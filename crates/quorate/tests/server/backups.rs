@@ -314,8 +314,8 @@ fn changes_of_the_hosts_reach_a_host_that_was_down_and_can_be_repeated() {
     let _fourth = world.start_notes(config_among(4, &[1, 4]));
     for _ in 0..2 {
         let report = world.time.run(first.add(NodeId(4), "10.0.0.4:7100")).unwrap();
-        assert!(report.starts_with("notes: unchanged, because its members are fixed"), "{report}");
-        world.time.run(first.remove(NodeId(1))).unwrap();
+        assert!(report.starts_with("notes: its members are fixed"), "{report}");
+        world.time.run(first.force_remove(NodeId(1))).unwrap();
     }
 
     world.crash(1);
@@ -325,7 +325,7 @@ fn changes_of_the_hosts_reach_a_host_that_was_down_and_can_be_repeated() {
 }
 
 #[test]
-fn a_stored_part_that_no_host_has_opened_is_not_left_out_until_it_is_deleted() {
+fn a_stored_part_that_no_host_has_opened_is_not_left_out_until_it_is_retired() {
     let world = World::new(8);
     let _former = world.bootstrap();
     let hosts = [1, 2, 3].map(|id| {
@@ -334,13 +334,20 @@ fn a_stored_part_that_no_host_has_opened_is_not_left_out_until_it_is_deleted() {
     });
     assert!(backup(&world, &hosts[0]).unwrap_err().to_string().contains("is not open"));
     let error = world.time.run(hosts[0].remove(NodeId(3))).unwrap_err();
-    assert!(error.to_string().contains("notes: failed"), "{error}");
+    assert!(error.to_string().contains("quorate retire notes"), "{error}");
 
+    // A directory that has vanished may be a disk that is not mounted.
     for id in 1..=3 {
         world.disk(id, "notes").wipe();
     }
     world.pass(6);
+    world.time.run(hosts[0].remove(NodeId(3))).unwrap_err();
+
+    world.time.run(hosts[0].retire("other")).unwrap_err();
+    world.time.run(hosts[0].retire("notes")).unwrap();
     backup(&world, &hosts[0]).unwrap();
+    world.time.run(hosts[0].remove(NodeId(3))).unwrap();
+    assert!(world.open(&hosts[1], "notes").unwrap_err().to_string().contains("was retired"));
 }
 
 #[test]
@@ -377,13 +384,13 @@ fn a_change_that_cannot_finish_is_refused() {
     let world = World::new(22);
     let hosts = world.bootstrap();
     let first = &hosts[0].0;
-    world.time.run(hosts[1].1.stop());
-    let error = world.time.run(first.add(NodeId(2), "10.0.0.2:7100")).unwrap_err().to_string();
-    assert!(error.contains("at n2, it was stopped"), "{error}");
-
-    world.crash(3);
     let error = world.time.run(first.remove(NodeId(2))).unwrap_err().to_string();
-    assert!(error.contains("start or remove n3"), "{error}");
+    assert!(error.contains("`notes`: its members are fixed as n1, n2, n3"), "{error}");
+
+    world.crash(2);
+    world.crash(3);
+    let error = world.time.run(first.force_remove(NodeId(2))).unwrap_err().to_string();
+    assert!(error.contains("start or repair n2, n3"), "{error}");
     assert_eq!(world.time.run(first.status()).hosts.len(), 3);
 }
 

@@ -16,7 +16,8 @@ fn assert_held(world: &World, host: &Host, part: (&str, &Node), text: &str) {
     );
 
     let status = world.part(host, part.0);
-    assert!(status.is_live && !status.is_ready && status.to_string().contains(text), "{status}");
+    assert!(!status.is_ready && status.to_string().contains(text), "{status}");
+    assert_eq!(status.is_live, !text.contains("restart"), "{status}");
 }
 
 #[track_caller]

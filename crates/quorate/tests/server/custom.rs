@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use parking_lot::Mutex;
 use quorate::host::{MemberChange, Operable, PartStatus};
-use quorate::internal::{AdminClient, Security, Selection};
+use quorate::internal::{AdminClient, Role, Security, Selection};
 use quorate::{Bytes, CustomPart, Host, NodeId};
 use quorate_harness::Site;
 use quorate_harness::wait_async::until;
@@ -67,7 +67,7 @@ async fn operators_see_a_custom_part_and_cannot_bypass_it() {
     let security = Security::load(&admin, &[]).unwrap();
     let tool = AdminClient::connect(&[site.address(1)], &security, None, TIMEOUT).await.unwrap();
     let removal = MemberChange::Remove { node: NodeId(2), is_forced: false };
-    let refusal = tool.change(removal, Selection::of(&["logs"])).await.unwrap_err();
+    let refusal = tool.change(removal, Role::Voter, Selection::of(&["logs"])).await.unwrap_err();
     assert_eq!(refusal.to_string(), "`logs` changes all parts together: name no part");
 
     assert_eq!(host.status().await.hosts.len(), 2);

@@ -1,12 +1,17 @@
 //! The typed handles of other crates as parts.
 
 mod accidents;
+mod changes;
 mod copies;
+mod declared;
+mod losses;
 mod members;
+mod movable;
 mod real_time;
 mod refusals;
 mod rejoin;
 mod sagas;
+mod scheduled;
 #[cfg(feature = "toml")]
 mod upgrades;
 

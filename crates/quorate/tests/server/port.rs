@@ -18,8 +18,8 @@ fn each_preamble_gets_its_answer_and_refusals_are_counted() {
     let hosts = world.bootstrap();
     let refused = || world.time.run(hosts[0].0.status()).refused;
     let identity = world.time.run(hosts[0].0.status()).identity.unwrap().to_le_bytes();
-    let of_member = |head: &[u8]| [head, &identity].concat();
-    let of_stranger = |head: &[u8]| [head, &[0; 8]].concat();
+    let of_member = |head: &[u8]| [head, &identity, &[0; 16]].concat();
+    let of_stranger = |head: &[u8]| [head, &[0; 24]].concat();
     let long = [&b"QRTH\x02\x01\xff"[..], &[b'a'; 255]].concat();
     let cases: [(&[u8], u8); 8] = [
         (&of_member(b"QRTH\x02\x01\x05notes"), 0),

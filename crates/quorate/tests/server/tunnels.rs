@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use quorate::host::{AdminError, MemberChange, Operable, PartStatus, StartError, verify_backup};
-use quorate::internal::{AdminClient, Security, Selection, check_address};
+use quorate::internal::{AdminClient, Role, Security, Selection, check_address};
 use quorate::{Config, CustomPart, Host, NodeId};
 use quorate_harness::Site;
 use quorate_harness::wait_async::until;
@@ -88,7 +88,7 @@ async fn peers_and_operators_pass_with_their_rights_and_strangers_do_not() {
         let writer = admin(address(), &holder(&ours, "writer")).await.unwrap();
         assert!(writer.statuses().await.unwrap().values().all(Result::is_ok));
         let removal = MemberChange::Remove { node: NodeId(1), is_forced: true };
-        let changed = writer.change(removal, Selection::default()).await.map(drop);
+        let changed = writer.change(removal, Role::Voter, Selection::default()).await.map(drop);
         for refused in [changed, writer.backup(Selection::default(), Vec::new()).await] {
             assert!(refused.unwrap_err().to_string().ends_with("lacks the right `admin`"));
         }

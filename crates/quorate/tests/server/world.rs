@@ -27,8 +27,16 @@ impl World {
     }
 
     pub(crate) fn with_knobs(seed: u64, knobs: &Knobs) -> Self {
+        Self::build(5, seed, knobs)
+    }
+
+    pub(crate) fn with_machines(count: usize, seed: u64) -> Self {
+        Self::build(count, seed, &Knobs::calm())
+    }
+
+    fn build(machines: usize, seed: u64, knobs: &Knobs) -> Self {
         let time = VirtualTime::new();
-        let network = Network::new(&time, 5, seed, knobs);
+        let network = Network::new(&time, machines, seed, knobs);
         Self { time, network, disks: Arc::default(), is_founded: Arc::default() }
     }
 

@@ -24,6 +24,12 @@ pub(crate) enum Edit {
     Remove {
         node: u32,
     },
+    /// Adds a removed node again, without a directory. `number` is that of its last one.
+    Readmit {
+        node: u32,
+        address: String,
+        number: u32,
+    },
     /// Gives the node a new directory, or only a new zone. `number` is that of its last directory.
     Join {
         node: u32,
@@ -63,6 +69,7 @@ impl Catalog {
             Edit::Add { node, address, former } => self.add(*node, address, former),
             Edit::Leave { node } => self.leave(*node, layout),
             Edit::Remove { node } => self.remove(*node),
+            Edit::Readmit { node, address, number } => self.readmit(*node, address, *number),
             Edit::Join { node, number, directory_id, zone } => {
                 self.join(*node, *number, *directory_id, zone.clone())
             }
@@ -109,6 +116,17 @@ impl Catalog {
             return None;
         }
         self.set_member(node, Member { stage: Stage::Removed, ..member })
+    }
+
+    fn readmit(&self, node: u32, address: &str, last_number: u32) -> Option<Vec<Row>> {
+        let former = self.members.get(&node)?;
+        if former.stage != Stage::Removed
+            || former.number != last_number
+            || !self.has_room_for(node)
+        {
+            return None;
+        }
+        self.set_member(node, Member { address: address.to_owned(), ..Member::default() })
     }
 
     fn join(

@@ -153,6 +153,7 @@ impl Wire for SpanCommand {
 ///  8 Report        descriptor: Descriptor
 ///  9 UseVersion2
 /// 10 Merge         target: MergeTarget | source_epoch: u64
+/// 11 Readmit       node: u32 | address: String | number: u32
 /// ```
 impl Wire for Edit {
     fn encode(&self, out: &mut BytesMut) {
@@ -197,6 +198,12 @@ impl Wire for Edit {
                 descriptor.encode(out);
             }
             Self::UseVersion2 => out.put_u8(9),
+            Self::Readmit { node, address, number } => {
+                out.put_u8(11);
+                varint::put(u64::from(*node), out);
+                address.encode(out);
+                varint::put(u64::from(*number), out);
+            }
             Self::Merge { target, source_epoch } => {
                 out.put_u8(10);
                 target.encode(out);
@@ -228,6 +235,11 @@ impl Wire for Edit {
             10 => Self::Merge {
                 target: Wire::decode(input)?,
                 source_epoch: varint::take("source_epoch", input)?,
+            },
+            11 => Self::Readmit {
+                node: varint::take_as("node", input)?,
+                address: Wire::decode(input)?,
+                number: varint::take_as("number", input)?,
             },
             found => return Err(DecodeError::UnknownKind { field: "Edit", found }),
         })

@@ -18,8 +18,6 @@ impl Node {
         self.setup.config.check_address(&address).map_err(|error| refused(error.to_string()))?;
 
         let mut catalog = self.current_catalog().await?;
-        let mut former =
-            catalog.members.get(&node).map(|it| it.address.clone()).unwrap_or_default();
         let mut others = catalog
             .members
             .iter()
@@ -30,6 +28,15 @@ impl Node {
             return Err(refused(format!("n{other} runs at `{address}`: correct the address")));
         }
 
+        while let Some(removed) = catalog.members.get(&node).filter(|it| it.stage == Stage::Removed)
+        {
+            check_admissible(&catalog, id, node)?;
+            let readmit = Edit::Readmit { node, address: address.clone(), number: removed.number };
+            catalog = self.try_edit(readmit).await?;
+        }
+
+        let mut former =
+            catalog.members.get(&node).map(|it| it.address.clone()).unwrap_or_default();
         let is_new = catalog.members.get(&node).is_none_or(|member| member.number == 0);
         loop {
             // The caller may remove another node next, for which the new one must work.
@@ -37,7 +44,9 @@ impl Node {
                 !is_new || self.inspect(move |relay| relay.is_working(node)).await == Ok(true);
             let member = catalog.members.get(&node).cloned().unwrap_or_default();
             check_admissible(&catalog, id, node)?;
-            if member.address == address && member.number > 0 && has_joined {
+            if member.stage == Stage::Removed {
+                return Err(refused(format!("another request has removed {id}")));
+            } else if member.address == address && member.number > 0 && has_joined {
                 return Ok(());
             } else if member.address != address && member.address != former {
                 return Err(refused(format!("another request has changed the address of {id}")));
@@ -70,12 +79,6 @@ impl Node {
         Ok(())
     }
 
-    /// Fails if `add` would refuse `id`, as far as this node can tell.
-    pub(super) async fn check_addition(&self, id: NodeId) -> Result<(), ClientError> {
-        let node = narrow(id).map_err(refused)?;
-        self.inspect(move |relay| check_admissible(&relay.catalog, id, node)).await?
-    }
-
     /// Fails if `remove` would refuse `id`, as far as this node can tell.
     pub(super) async fn check_removal(&self, id: NodeId) -> Result<(), ClientError> {
         let node = narrow(id).map_err(refused)?;
@@ -106,8 +109,8 @@ impl Node {
 }
 
 fn check_admissible(catalog: &Catalog, id: NodeId, node: u32) -> Result<(), ClientError> {
-    if catalog.members.get(&node).is_some_and(|member| member.stage != Stage::Added) {
-        return Err(refused(format!("{id} was removed: give the machine a new id")));
+    if catalog.members.get(&node).is_some_and(|member| member.stage == Stage::Leaving) {
+        return Err(refused(format!("{id} is being removed: add it again once that has ended")));
     }
     if !catalog.has_room_for(node) {
         return Err(refused(format!("a cluster has at most {NODES_MAX} nodes")));

@@ -195,12 +195,8 @@ impl Ranges for Remote {
         }
     }
 
-    fn check_change(&self, node: NodeId, is_added: bool) -> BoxFuture<'_, Result<(), ClientError>> {
-        if is_added {
-            Box::pin(self.0.check_addition(node))
-        } else {
-            Box::pin(self.0.check_removal(node))
-        }
+    fn check_removal(&self, node: NodeId) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(self.0.check_removal(node))
     }
 
     async fn change(&self, node: NodeId, address: Option<String>) -> Result<(), ClientError> {

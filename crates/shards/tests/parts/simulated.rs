@@ -131,7 +131,7 @@ fn a_change_that_shards_refuse_reaches_no_other_part() {
         let shards = world.run(Kind::Shards.open(&host)).unwrap();
         (host, node, shards)
     };
-    let [(first, _, shards), _second, _third] = [1, 2, 3].map(start_both);
+    let [(first, _, shards), _second, third] = [1, 2, 3].map(start_both);
     world.run(shards.add(0)).unwrap();
     let assert_refused = |outcome: Result<String, AdminError>, reason: &str| {
         let error = outcome.unwrap_err().to_string();
@@ -147,7 +147,14 @@ fn a_change_that_shards_refuse_reaches_no_other_part() {
     world.run(first.add(NodeId(4), address(4))).unwrap();
     world.pass(3);
     world.run(first.remove(NodeId(3))).unwrap();
-    assert_refused(world.run(first.add(NodeId(3), address(3))), "give the machine a new id");
+
+    // The removed host returns under its id, and takes the place of another one.
+    world.crash(3, third);
+    let (_third, _, returned) = start_both(3);
+    world.run(first.add(NodeId(3), address(3))).unwrap();
+    world.pass(3);
+    world.run(first.remove(NodeId(2))).unwrap();
+    assert_eq!(world.run(returned.count()).unwrap(), 1);
 }
 
 #[test]

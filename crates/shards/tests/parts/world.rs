@@ -33,7 +33,7 @@ impl World {
 
     pub(crate) fn with_founders(founders: u64, seed: u64) -> Self {
         let time = VirtualTime::new();
-        let network = Network::new(&time, (founders + 1).try_into().unwrap(), seed, &Knobs::calm());
+        let network = Network::new(&time, (founders + 2).try_into().unwrap(), seed, &Knobs::calm());
         Self {
             time,
             network,
@@ -57,7 +57,11 @@ impl World {
     pub(crate) fn builder(&self, id: u64) -> HostBuilder {
         // Only a further host has itself in its settings.
         let peers = (1..=id.max(self.founders)).map(|id| (NodeId(id), address(id)));
-        let mut config = Config::new(NodeId(id), NO_PATH, peers);
+        self.builder_of(Config::new(NodeId(id), NO_PATH, peers))
+    }
+
+    pub(crate) fn builder_of(&self, mut config: Config) -> HostBuilder {
+        let id = config.node.0;
         config.parts = self.parts.clone();
 
         let disks = Arc::clone(&self.disks);
@@ -98,6 +102,11 @@ impl World {
         self.disks.lock()[&(id, name.to_owned())].clone()
     }
 
+    pub(crate) fn disks_of(&self, id: u64) -> Vec<Disk> {
+        let disks = self.disks.lock();
+        disks.iter().filter(|((node, _), _)| *node == id).map(|(_, disk)| disk.clone()).collect()
+    }
+
     pub(crate) fn isolate(&self, id: u64) {
         for other in (1..=3).filter(|other| *other != id) {
             self.network.cut(NodeId(id), NodeId(other));
@@ -130,4 +139,4 @@ fn records(disk: Disk) -> io::Result<RecordStore<Bytes, Disk>> {
 }
 
 /// No file system accepts this path, so a part fails if it bypasses its disk.
-const NO_PATH: &str = "da\0ta";
+pub(crate) const NO_PATH: &str = "da\0ta";

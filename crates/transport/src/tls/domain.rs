@@ -36,7 +36,12 @@ impl Domain {
 
 /// Checks that `required` is among the `names` of a certificate. The error is the reason, in ASCII.
 pub(crate) fn check_name(names: &[String], required: &str) -> Result<(), String> {
-    if names.iter().any(|name| name == required || name == ANY_NAME) {
+    let of_any_node = required.split_once('.').and_then(|(label, domain)| {
+        label.strip_prefix('n')?.parse::<u64>().ok().map(|_| format!("any-node.{domain}"))
+    });
+    let is_enough =
+        |name: &String| name == required || name == ANY_NAME || Some(name) == of_any_node.as_ref();
+    if names.iter().any(is_enough) {
         return Ok(());
     }
     let found = if names.is_empty() { "none".to_owned() } else { names.join(", ") };

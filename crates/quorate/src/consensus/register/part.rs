@@ -1,13 +1,15 @@
 //! A register as a part of a host.
 
+use futures::future::{BoxFuture, FutureExt as _, ready};
 use quorate_consensus::paxos;
+use quorate_core::NodeId;
 use quorate_transport::directory::StartError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{LOST_QUORUM, Register, Waiting};
 use crate::running::{CoreConfig, Family};
-use crate::server::{Host, Kind, Members, PartStatus, Value, gauge};
+use crate::server::{Host, Kind, Members, Part, PartStatus, Risk, Value, gauge};
 
 impl<T: Serialize + DeserializeOwned + Send> Register<T> {
     /// Starts a voter as the part `name` of `host`. The members are fixed at the bootstrap, so a
@@ -32,7 +34,8 @@ impl<T: Serialize + DeserializeOwned + Send> Register<T> {
         name: &str,
         tune: impl FnOnce(&mut paxos::Config),
     ) -> Result<Self, StartError> {
-        let opening = host.open_part(name, Kind::new("register", Members::Fixed)).await?;
+        let kind = Kind { needs_all_founders: true, ..Kind::new("register", Members::Fixed) };
+        let opening = host.open_part(name, kind).await?;
         let mut table = opening.part().settings();
         let config = CoreConfig::of_part(opening.part(), &mut table)?;
 
@@ -58,6 +61,14 @@ impl Family<paxos::Register, Waiting> for RegisterPart {
             status.set_unready("its directory is new or restored, so it needs all voters");
         }
         status.require_majority();
+    }
+
+    fn drain(&self, part: &Part) -> BoxFuture<'_, Risk> {
+        ready(Risk::of_fixed_member(part, part.node())).boxed()
+    }
+
+    fn loss_without(&self, part: &Part, node: NodeId, _: bool) -> BoxFuture<'_, Risk> {
+        ready(Risk::of_fixed_member(part, node)).boxed()
     }
 
     fn metrics(_: &mut paxos::Register, waiting: &mut Waiting) -> String {

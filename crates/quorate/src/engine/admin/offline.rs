@@ -26,7 +26,7 @@ use crate::server::StoppedHost;
 use crate::server::config::MAIN;
 
 /// Makes the data of this node a cluster of one, after more than half of the nodes have lost their
-/// data. Then start this node, and add others with empty directories.
+/// data. Then start this node, and the others with empty directories, which it adds again.
 ///
 /// Entries that only the lost disks had are gone, although they may have been acknowledged. Stop
 /// all other nodes first. If several disks remain, take the one whose [`Status`](crate::Status) had

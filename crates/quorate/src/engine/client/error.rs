@@ -194,6 +194,7 @@ impl From<WriteError> for ClientError {
             | WriteError::Mismatch
             | WriteError::Members(_)
             | WriteError::Address { .. }
+            | WriteError::NotChanged { .. }
             | WriteError::NotTransferred { .. } => Self::Refused { reason: error.to_string() },
         }
     }

@@ -10,6 +10,7 @@ use crate::engine::protocol::entry::Member;
 use crate::engine::protocol::relay::{Content, Relay};
 use crate::engine::state::Caller;
 use crate::engine::state::machine::Machine;
+use crate::server::{PartChange, Removal, Role};
 
 impl<S: Machine> Node<S> {
     /// Adds `node` to the cluster, and waits until it votes. For a member, changes its address. A
@@ -21,8 +22,8 @@ impl<S: Machine> Node<S> {
     /// ```
     ///
     /// Start the node with a member among its peers, before or after this call. It
-    /// votes once it has the state. A node that was removed, and still has its data, must be added
-    /// before it is started. If the node is removed before it votes, this ends as well.
+    /// votes once it has the state. A node that was removed sets its files aside when it starts,
+    /// and then waits to be added. If the node is removed before it votes, this ends as well.
     ///
     /// The wait has no time limit, because a large state takes long. Meanwhile,
     /// [`Status::peer_problems`] says if the node cannot be reached.
@@ -170,16 +171,41 @@ impl AnyNode {
         if bytes > ADDRESS_BYTES_MAX {
             return Err(WriteError::TooLarge { bytes, max: ADDRESS_BYTES_MAX });
         }
-        if let Some(part) = &self.config.part {
+        if self.config.part.is_some() {
             self.check_address(member.node, &member.address).await?;
-            let listed = part.list_host(member.node, &member.address).await;
-            listed.map_err(|error| match error {
-                RequestError::DiskFull => WriteError::DiskFull,
-                RequestError::Stopped => WriteError::Stopped,
-                _ => WriteError::NoLeader,
-            })?;
         }
-        self.change(Content::Member { member, is_forced: false }).await
+
+        let role = if member.is_reader { Role::Reader } else { Role::Voter };
+        let change = PartChange::Add { node: member.node, address: member.address.clone(), role };
+        self.record_change(change, Content::Member { member, is_forced: false }).await
+    }
+
+    /// Applies a change that the record of the hosts has already.
+    pub(crate) async fn apply_change(
+        &self,
+        mut member: Member,
+        is_forced: bool,
+    ) -> Result<(), WriteError> {
+        if !member.is_added {
+            member.address = self.removable_address(member.node).await?;
+        }
+        self.change(Content::Member { member, is_forced }).await
+    }
+
+    async fn record_change(&self, change: PartChange, content: Content) -> Result<(), WriteError> {
+        let Some(part) = &self.config.part else { return self.change(content).await };
+        let convert = |error| match error {
+            RequestError::Refused { reason } => WriteError::NotChanged { reason },
+            RequestError::Unknown { .. } => WriteError::Unknown,
+            RequestError::Stopped => WriteError::Stopped,
+            _ => WriteError::NoLeader,
+        };
+        part.record_change(change, self.change(content), convert).await
+    }
+
+    async fn removable_address(&self, node: NodeId) -> Result<String, WriteError> {
+        let address = self.inspect(move |relay, _| relay.removable_address(node)).await;
+        Ok(address.ok_or(WriteError::Stopped)??)
     }
 
     async fn check_address(&self, node: NodeId, address: &str) -> Result<(), WriteError> {
@@ -202,14 +228,10 @@ impl AnyNode {
         node: NodeId,
         is_forced: bool,
     ) -> Result<(), WriteError> {
-        let address = self.inspect(move |relay, _| relay.removable_address(node)).await;
-        let address = address.ok_or(WriteError::Stopped)??;
-        let member = Member::new(node, false, address);
-        self.change(Content::Member { member, is_forced }).await?;
-        if let Some(part) = &self.config.part {
-            part.unlist_host(node).await;
-        }
-        Ok(())
+        let member = Member::new(node, false, self.removable_address(node).await?);
+        let removal = if is_forced { Removal::Forced } else { Removal::Safe };
+        let change = PartChange::Remove { node, removal };
+        self.record_change(change, Content::Member { member, is_forced }).await
     }
 }
 

@@ -116,7 +116,6 @@ mod tests {
     use quorate_sim::{Disk, Knobs, Network, VirtualTime};
 
     use super::*;
-    use crate::server::{MemberChange, Operations as _};
     use crate::{NodeId, StopError};
 
     #[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
@@ -145,28 +144,6 @@ mod tests {
             let node = time.run(Node::on(&host, "counter")).unwrap();
             (host, node)
         })
-    }
-
-    #[test]
-    fn each_change_of_members_can_be_repeated() {
-        let time = VirtualTime::new();
-        let [(host, first), (_, second), _third] = start_three(&time);
-        let operations = operations_of(&first.owner, None);
-        time.run(first.write(())).unwrap();
-        time.run(first.runtime().sleep(std::time::Duration::from_secs(1)));
-
-        for change in [
-            MemberChange::Add { node: NodeId(3), address: "10.0.0.3:7100".to_owned() },
-            MemberChange::Remove { node: NodeId(3), is_forced: false },
-            MemberChange::Remove { node: NodeId(1), is_forced: false },
-        ] {
-            for _ in 0..2 {
-                assert_eq!(time.run(operations.change(change.clone())), Ok(()), "{change:?}");
-            }
-        }
-        assert!(matches!(time.run(first.stopped()), Err(StopError::Removed)));
-        assert!(time.run(host.status()).parts[0].is_live);
-        assert!(time.run(second.status()).unwrap().membership.nodes().eq([NodeId(2)]));
     }
 
     #[test]

@@ -136,6 +136,18 @@ impl Backend for AnyNode {
         }
     }
 
+    fn apply_change(
+        &self,
+        member: Member,
+        is_forced: bool,
+    ) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(async move {
+            // A change has no time limit, so a node without a leader must refuse it first.
+            self.view(ReadPolicy::Lease, self.config.request_timeout, |_| ()).await?;
+            Ok(self.apply_change(member, is_forced).await?)
+        })
+    }
+
     async fn status(&self) -> Result<Status, ReadError> {
         self.status().await
     }

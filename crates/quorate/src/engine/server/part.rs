@@ -1,5 +1,6 @@
 //! Runs each kind of node as a part of a host.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::io::Read;
 use std::sync::Arc;
@@ -9,20 +10,19 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream;
+use quorate_core::NodeId;
 use quorate_transport::any_runtime::current_runtime;
 
 use super::service::{Backend, ClientService};
-use super::sockets::AT_HOST;
 use super::{blocking, directory};
 use crate::engine::admin::backup::restore_node;
 use crate::engine::admin::offline::recover_node;
 use crate::engine::config::NodeConfig;
 use crate::engine::node::Ending;
-use crate::engine::protocol::calls::{Call, Operation};
 use crate::engine::protocol::entry::Member;
 use crate::server::{
-    Capture, Host, Kind, MemberChange, Members, Opening, Operations, Part, PartStatus, Recovery,
-    Roster, Tuning,
+    Capture, Host, Kind, MemberChange, Members, Opening, Operations, Part, PartStatus, Readers,
+    Recovery, Risk, Role, Roster, Tuning,
 };
 use crate::{
     BackupError, BackupInfo, ClientError, Reason, ShardCounts, StartError, Status, StopError,
@@ -76,7 +76,8 @@ pub(crate) async fn open_part_with(
     tune: impl FnOnce(&mut Tuning),
     restore: Restore,
 ) -> Result<(Opening, NodeConfig), StartError> {
-    let kind = Kind::new(kind, Members::Managed);
+    let readers = if kind == "shards" { Readers::None } else { Readers::AsLearners };
+    let kind = Kind { readers, ..Kind::new(kind, Members::Managed) };
     let opening = host.open_part(name, kind).await?;
     let config = NodeConfig::of_part(opening.part(), tune)?;
     config.check()?;
@@ -91,6 +92,12 @@ pub(crate) async fn open_part_with(
         Ok(())
     };
     blocking(config.runtime(), repair).await?;
+
+    // A later start must not recover again, which would drop the members that have joined since.
+    if opening.part().recovery() == Some(Recovery::Survivor) {
+        let confirmed = opening.part().confirm_recovery().await;
+        confirmed.map_err(|source| StartError::Folder { path: config.data.clone(), source })?;
+    }
 
     // A sole initial member needs no connection to bootstrap. If it has lost its data, it must
     // never do so again.
@@ -137,27 +144,40 @@ impl<B: Backend> NodeOperations<B> {
         Some("it was restored here, and needs this node until the others have copies".to_owned())
     }
 
-    async fn change_member(&self, member: Member, is_forced: bool) -> Result<(), ClientError> {
-        let config = self.backend.config();
-        let patience = config.request_timeout;
+    async fn apply(&self, member: Member, is_forced: bool) -> Result<(), String> {
         let is_removal = !member.is_added;
-        let is_own_removal = is_removal && member.node == config.node;
-
-        let call =
-            Call { cluster: 0, patience, operation: Operation::Change { member, is_forced } };
-        match self.backend.perform(call, AT_HOST).await {
-            Ok(_) => Ok(()),
+        match self.backend.apply_change(member, is_forced).await {
             // An earlier call has removed the node.
             Err(ClientError::NoMember { .. }) if is_removal => Ok(()),
-            // A removed node may end before it can answer.
-            Err(error) if is_own_removal && !self.backend.is_running().await => {
-                match self.ending.clone().await {
-                    Err(StopError::Removed) => Ok(()),
-                    _ => Err(error),
-                }
-            }
-            Err(error) => Err(error),
+            outcome => outcome.map_err(|error| error.to_string()),
         }
+    }
+
+    /// Raft commits a removal only at a majority that has all acknowledged writes. So nothing is
+    /// lost if the part works, and enough voters remain.
+    async fn check_removal(&self, node: NodeId) -> Result<(), Risk> {
+        let own = self.backend.config().node;
+        let unsure = |reason: String| Risk::Unsure(format!("at {own}, {reason}"));
+        if let Err(ClientError::Refused { reason }) = self.backend.check_removal(node).await {
+            return Err(Risk::Impossible(reason));
+        }
+        self.backend.check_readiness().await.map_err(unsure)?;
+
+        let status = self.backend.status().await.map_err(|error| unsure(error.to_string()))?;
+        let remaining = &status.membership.voters - &[node].into();
+        if status.shards.is_some() || remaining == status.membership.voters {
+            return Ok(());
+        }
+        if remaining.is_empty() {
+            return Err(Risk::Impossible(format!("{node} is its last voter")));
+        }
+
+        let troubled = BTreeSet::from_iter(status.peer_problems.iter().map(|it| it.node));
+        if 2 * (&remaining & &troubled).len() >= remaining.len() {
+            let reason = "no majority would run: start or remove the failed hosts first";
+            return Err(Risk::Loss(reason.to_owned()));
+        }
+        Ok(())
     }
 }
 
@@ -204,30 +224,42 @@ impl<B: Backend> Operations for NodeOperations<B> {
         })
     }
 
-    fn check_change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
-        let checking = match change {
-            MemberChange::Add { node, .. } => self.backend.check_change(node, true),
-            MemberChange::Remove { node, .. } => self.backend.check_change(node, false),
-        };
+    fn members(&self) -> BoxFuture<'_, Option<BTreeMap<NodeId, Role>>> {
         Box::pin(async {
-            match checking.await {
-                Err(ClientError::Refused { reason }) => Err(reason),
-                // If this node has stopped, another member applies the change.
-                Ok(()) | Err(_) => Ok(()),
-            }
+            let Status { membership, addresses, shards, .. } = self.backend.status().await.ok()?;
+            let members: BTreeMap<NodeId, Role> = if shards.is_some() {
+                addresses.into_keys().map(|node| (node, Role::Voter)).collect()
+            } else {
+                let role_of =
+                    |node| if membership.is_voter(node) { Role::Voter } else { Role::Reader };
+                membership.nodes().map(|node| (node, role_of(node))).collect()
+            };
+            (!membership.is_empty()).then_some(members)
         })
     }
 
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
-        let changing = match change {
+        Box::pin(match change {
             MemberChange::Add { node, address } => {
-                self.change_member(Member::new(node, true, address), false)
+                self.apply(Member::new(node, true, address), false)
             }
             MemberChange::Remove { node, is_forced } => {
-                self.change_member(Member::new(node, false, String::new()), is_forced)
+                self.apply(Member::new(node, false, String::new()), is_forced)
             }
-        };
-        changing.map(|result| result.map_err(|error| error.to_string())).boxed()
+        })
+    }
+
+    fn add_reader(&self, node: NodeId, address: String) -> BoxFuture<'_, Result<(), String>> {
+        self.apply(Member::reader(node, address), false).boxed()
+    }
+
+    /// No write is acknowledged before a majority has it.
+    fn drain(&self) -> BoxFuture<'_, Risk> {
+        Box::pin(async { Risk::Safe })
+    }
+
+    fn loss_without(&self, node: NodeId, _: bool) -> BoxFuture<'_, Risk> {
+        self.check_removal(node).map(|checked| checked.err().unwrap_or(Risk::Safe)).boxed()
     }
 
     fn roster(&self) -> BoxFuture<'_, Option<Roster>> {
@@ -306,6 +338,7 @@ fn describe(status: Status, part: &mut PartStatus) {
             _ => part.warnings.push(problem.to_string()),
         }
     }
+    part.is_stalled = status.is_disk_full;
     part.warnings.extend(status.warnings);
     part.warnings.extend(status.snapshot_error.map(|why| format!("snapshots fail: {why}")));
 }

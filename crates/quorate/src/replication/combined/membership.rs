@@ -206,6 +206,14 @@ impl Combined {
 
     /// Returns why this node must not propose `change`.
     pub(in crate::replication) fn refusal(&self, change: &Change) -> Option<String> {
+        // Without agreement, only final removals let the rosters merge in any order.
+        if let Change::Add { node, .. } = change
+            && self.setup.has_external_authority
+            && self.roster.removed.contains(node)
+        {
+            return Some(format!("{node} was removed: use a new id and an empty directory"));
+        }
+
         let is_full = self.roster_after(change).members.len() > MEMBERS_MAX;
         let refusal = self.membership().refusal(change);
         if refusal.is_none() && is_full && matches!(change, Change::Add { .. }) {
@@ -362,6 +370,7 @@ impl Combined {
         match change {
             Change::Add { node, address } => {
                 roster.members.entry(*node).or_default().address.clone_from(address);
+                roster.removed.remove(node);
             }
             Change::Remove(node) => {
                 roster.members.remove(node);

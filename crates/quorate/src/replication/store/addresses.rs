@@ -23,7 +23,7 @@ use crate::replication::roster::take_id_after;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Addresses {
     pub(super) members: BTreeMap<NodeId, String>,
-    /// The former members. Their ids are never used again.
+    /// The former members. The host lets one return only with an empty directory.
     pub(super) removed: BTreeSet<NodeId>,
 }
 
@@ -56,7 +56,8 @@ impl Addresses {
     pub(super) fn attach(mut self, former: &Layout, next: &mut Layout) {
         let members: BTreeSet<_> = next.members().collect();
         self.members.retain(|node, _| members.contains(node));
-        self.removed.extend(former.members().filter(|node| !members.contains(node)));
+        self.removed.extend(former.members());
+        self.removed.retain(|node| !members.contains(node));
 
         let mut attachment = BytesMut::new();
         self.encode(&mut attachment);

@@ -9,6 +9,7 @@ use super::Store;
 use super::agreement::Setback;
 use super::plan::{Goal, Step};
 use crate::replication::change::{self, Change, PROBE_INTERVAL, unfinished};
+use crate::server::{PartChange, Removal};
 
 impl Store {
     /// Adds a running node, and waits until it has all keys. Call it at any member, while all
@@ -23,7 +24,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] for an address or a removed id that cannot be
+    /// [`RequestError::Refused`] for an address that cannot be
     /// used, a node of another store, or a 65th member. The same unless the node answers at
     /// `address`, all members answer, and other changes have finished. Nothing has changed then.
     ///
@@ -55,11 +56,12 @@ impl Store {
         address: impl ToString,
     ) -> Result<(), RequestError> {
         let change = Change::add(self.running.environment().part(), node, address.to_string())?;
-        self.change(Goal { change, is_expulsion: false }).await
+        self.record_change(Goal { change, is_expulsion: false }).await
     }
 
-    /// Removes a running member for good, once the others have copied its keys. Call it at another
-    /// member, and switch the node off once the call has succeeded. Its id cannot be used again.
+    /// Removes a running member, once the others have copied its keys. Call it at another member,
+    /// and switch the node off once the call has succeeded. It can be added again after a restart,
+    /// which sets its files aside.
     ///
     /// A node whose addition is unfinished need not run, if a majority remains without it. For
     /// other dead members, see [`expel_member`](Self::expel_member).
@@ -71,10 +73,10 @@ impl Store {
     /// [`add_member`](Self::add_member): repeat the call.
     #[doc(alias = "decommission")]
     pub async fn remove_member(&self, node: NodeId) -> Result<(), RequestError> {
-        self.change(Goal { change: Change::Remove(node), is_expulsion: false }).await
+        self.record_change(Goal { change: Change::Remove(node), is_expulsion: false }).await
     }
 
-    /// Removes a dead member for good, also during another change. **Writes that only this node has
+    /// Removes a dead member, also during another change. **Writes that only this node has
     /// are lost**, as those with [`Copies::One`](quorate_replication::Copies::One) may be. Quorum
     /// writes are kept.
     ///
@@ -90,7 +92,7 @@ impl Store {
     /// or expel that one too.
     #[doc(alias = "removenode")]
     pub async fn expel_member(&self, node: NodeId) -> Result<(), RequestError> {
-        self.change(Goal { change: Change::Remove(node), is_expulsion: true }).await
+        self.record_change(Goal { change: Change::Remove(node), is_expulsion: true }).await
     }
 
     /// Returns the members, as far as this node knows them. Joining and leaving ones are included.
@@ -99,8 +101,17 @@ impl Store {
         self.view.borrow().members.clone()
     }
 
-    async fn change(&self, goal: Goal) -> Result<(), RequestError> {
-        change::run_detached(&self.running, &self.changing, goal.change.clone(), |running| {
+    async fn record_change(&self, goal: Goal) -> Result<(), RequestError> {
+        let removal = if goal.is_expulsion { Removal::Forced } else { Removal::Safe };
+        self.change(Some(goal.change.to_record(removal)), goal).await
+    }
+
+    pub(super) async fn change(
+        &self,
+        to_record: Option<PartChange>,
+        goal: Goal,
+    ) -> Result<(), RequestError> {
+        change::run_detached(&self.running, &self.changing, to_record, |running| {
             let store = Self { running, ..self.clone() };
             async move {
                 let mut has_begun = false;

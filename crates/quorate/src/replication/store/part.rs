@@ -1,14 +1,21 @@
 //! Runs a leaderless store as a *part* of a `Host`, where it shares a port, a directory and a
 //! status with other services.
 
-use futures::future::BoxFuture;
+use std::collections::BTreeMap;
+
+use futures::future::{BoxFuture, FutureExt as _, ready};
+use quorate_core::NodeId;
 use quorate_replication::leaderless::{self, Condition, Refused};
 use quorate_transport::directory::StartError;
 
+use super::plan::Goal;
 use super::start::launch;
 use super::{Callers, Store, visible_status};
+use crate::replication::change::Change;
 use crate::running::{CoreConfig, Family};
-use crate::server::{Host, Kind, MemberChange, Members, PartStatus, Value, gauge};
+use crate::server::{
+    Host, Kind, MemberChange, Members, Part, PartStatus, Risk, Role, Value, gauge,
+};
 
 impl Store {
     /// Starts a replica as the part `name` of `host`. [`Host::add`] and [`Host::remove`] change
@@ -98,18 +105,58 @@ impl Family<leaderless::Store, Callers> for StorePart {
         .concat()
     }
 
+    /// The removal itself copies the keys, and ends only once the other members have them.
+    fn drain(&self, _: &Part) -> BoxFuture<'_, Risk> {
+        ready(Risk::Safe).boxed()
+    }
+
+    fn loss_without(&self, part: &Part, node: NodeId, has_drained: bool) -> BoxFuture<'_, Risk> {
+        let own = part.node();
+        let risk = self.0.running.at_once(move |core, callers| {
+            let silent = callers.peers.silent(core);
+            let has_keys = core.layout().current().nodes().contains(&node);
+            if has_keys && (!has_drained || silent.contains(&node)) {
+                return Risk::Loss(format!(
+                    "{node} may have the only copy of writes without a quorum: start it with this \
+                     part"
+                ));
+            }
+            match (callers.peers.readiness(core), silent.iter().find(|it| **it != node)) {
+                (Err(refused), _) => Risk::Unsure(format!("at {own}, {refused}")),
+                (Ok(()), Some(other)) if has_keys => {
+                    Risk::Unsure(format!("a removal needs all members: start {other}"))
+                }
+                (Ok(()), _) => Risk::Safe,
+            }
+        });
+        risk.map(|risk| risk.unwrap_or_else(|_| Risk::Unsure("it has stopped".to_owned()))).boxed()
+    }
+
+    fn members(&self) -> BoxFuture<'_, Option<BTreeMap<NodeId, Role>>> {
+        let members = self.0.running.at_once(|core, _| {
+            let layout = core.layout();
+            let has_keys = |node| layout.current().replicas(&[]).contains(&node);
+            let role_of = |node| if has_keys(node) { Role::Voter } else { Role::Reader };
+            layout.members().map(|node| (node, role_of(node))).collect()
+        });
+        members.map(Result::ok).boxed()
+    }
+
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         let Self(store) = self;
-        Box::pin(async move {
-            let changed = match change {
-                // The hosts store a new address themselves.
-                MemberChange::Add { node, .. } if store.members().contains(&node) => Ok(()),
-                MemberChange::Add { node, address } => store.add_member(node, address).await,
-                MemberChange::Remove { node, .. } if !store.members().contains(&node) => Ok(()),
-                MemberChange::Remove { node, is_forced: false } => store.remove_member(node).await,
-                MemberChange::Remove { node, is_forced: true } => store.expel_member(node).await,
-            };
-            changed.map_err(|error| error.to_string())
-        })
+        let goal = match change {
+            MemberChange::Add { node, address } => {
+                let address =
+                    store.running.environment().addresses().remove(&node).unwrap_or(address);
+                Goal { change: Change::Add { node, address }, is_expulsion: false }
+            }
+            // A member that answers keeps its writes, even if the removal is forced.
+            MemberChange::Remove { node, is_forced } => {
+                let is_expulsion =
+                    is_forced && !store.running.environment().tcp().is_connected(node);
+                Goal { change: Change::Remove(node), is_expulsion }
+            }
+        };
+        store.change(None, goal).map(|outcome| outcome.map_err(|error| error.to_string())).boxed()
     }
 }

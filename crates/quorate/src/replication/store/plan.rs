@@ -41,9 +41,14 @@ impl Goal {
     pub(super) fn plan(&self, core: &Store, peers: &mut Peers) -> Result<Step, Setback> {
         peers.follow(core);
         let layout = core.layout();
-        let mut membership = peers.membership(core);
-        // Count leaving nodes as removed, so that `add_member` cannot undo a removal in progress.
-        membership.removed.extend(layout.current().nodes() - future_members(layout));
+        let membership = peers.membership(core);
+        if let Change::Add { node, .. } = self.change
+            && layout.current().nodes().contains(&node)
+            && !future_members(layout).contains(&node)
+        {
+            let reason = format!("{node} is being removed: add it again once that has ended");
+            return Err(RequestError::refused(reason).into());
+        }
         if let Some(reason) = membership.refusal(&self.change) {
             return Err(RequestError::refused(reason).into());
         }

@@ -1,6 +1,7 @@
 //! The admin client of the `quorate` command-line tool. It calls one host, which calls the others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -10,12 +11,13 @@ use quorate_transport::any_runtime::{AnyRuntime, background_runtime};
 use quorate_transport::rpc;
 
 use super::{AdminError, Request, Selection, Statuses, call, connect};
-use crate::server::backup::fetch_chunk;
+use crate::server::backup::{CHUNK_BYTES, fetch_chunk};
 use crate::server::bootstrap::Survey;
 use crate::server::dial::ChannelNetwork;
 use crate::server::preamble::Route;
+use crate::server::restore::RestoreStep;
 use crate::server::security::Security;
-use crate::server::{HostStatus, Init, MemberChange, check_address};
+use crate::server::{HostStatus, Init, MemberChange, Role, check_address};
 
 #[doc(hidden)]
 #[derive(Debug)]
@@ -88,18 +90,42 @@ impl AdminClient {
     }
 
     /// See `Host::init`.
-    pub async fn init(&self) -> Result<Init, AdminError> {
-        call(&self.client, &Request::Init, Duration::MAX).await.map_err(AdminError::failed)
+    pub async fn init(&self, is_forced: bool) -> Result<Init, AdminError> {
+        let request = Request::Init { is_forced };
+        call(&self.client, &request, Duration::MAX).await.map_err(AdminError::failed)
+    }
+
+    /// See `Host::restore`. Without a `backup`, see `Host::restore_last`.
+    pub async fn restore(&self, backup: Option<impl Read>) -> Result<String, AdminError> {
+        let request = Request::Restore { is_staged: backup.is_some() };
+        if let Some(backup) = backup {
+            self.upload(backup).await?;
+        }
+        call(&self.client, &request, Duration::MAX).await.map_err(AdminError::failed)
     }
 
     /// See `Host::add`. Has no time limit, because the parts copy their data.
     pub async fn change(
         &self,
         change: MemberChange,
+        role: Role,
         selection: Selection,
     ) -> Result<String, AdminError> {
-        let request = Request::Change { change, selection };
+        let request = Request::Change { change, role, selection };
         call(&self.client, &request, Duration::MAX).await.map_err(AdminError::failed)
+    }
+
+    /// See `Host::retire`.
+    pub async fn retire(&self, part: String) -> Result<(), AdminError> {
+        call(&self.client, &Request::Retire { part }, Duration::MAX)
+            .await
+            .map_err(AdminError::failed)
+    }
+
+    /// Returns the status of the called host.
+    pub async fn status(&self) -> Result<HostStatus, AdminError> {
+        let within = self.timeout.saturating_add(COLLECT_WITHIN);
+        call(&self.client, &Request::Status, within).await.map_err(AdminError::failed)
     }
 
     /// See `Host::backup`.
@@ -115,6 +141,23 @@ impl AdminClient {
         // If this call fails, the session expires on its own.
         _ = call::<()>(&self.client, &Request::Close { session }, self.timeout).await;
         downloaded
+    }
+
+    async fn upload(&self, mut backup: impl Read) -> Result<(), AdminError> {
+        let copy = self.runtime.random();
+        let mut offset = 0;
+        loop {
+            let mut data = Vec::new();
+            let length = backup.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut data)?;
+            let step = RestoreStep::Write { copy, offset, data: data.into() };
+            let written =
+                call::<u64>(&self.client, &Request::RestoreStep { step }, Duration::MAX).await;
+            written.map_err(AdminError::failed)?;
+            if length == 0 {
+                return Ok(());
+            }
+            offset += length as u64;
+        }
     }
 
     /// Writes the chunks of a backup to `out`. An empty chunk marks the end.

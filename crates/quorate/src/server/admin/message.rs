@@ -4,14 +4,22 @@
 //! survey                      u64 node | cluster | peers, such as "1,2" | u8 founding
 //!                             | list of at most one old data | catalog | list of PART lines
 //!                             | list of plans | list of the names of recovered parts
+//!                             | list of the PART lines of empty parts | u64 replicas or 0
 //! status                      u64 node | u64 identity or 0 | address or "" | list of hosts
 //!                             | list of unreachable | list of warnings | u64 refused
 //!                             | list of parts | list of the names of unopened parts
+//!                             | reason or "" | list of changes | list of losses
 //! statuses                    list of status | list of unreachable
 //! capture                     u64 session | u8 form | PART line
 //!
 //! part                        name | kind | bool live | bool ready | reason or "" | summary
 //!                             | list of u64 members | list of unreachable | list of warnings
+//!                             | list of u64 desired members | u8 rule | obstacle or ""
+//!                             | bool stalled | bool awaits an upgrade
+//! statement                   name | u8 rule | u8 risk | text
+//! rule                        0 fixed | 1 managed | 2 all hosts | 3 local | 4 stateless
+//!                             | 255 unknown
+//! risk                        0 safe | 1 unsure | 2 loss | 3 final | 4 impossible
 //! founding                    0 by `init` | 1 on loopback | 2 never
 //! old data                    u64 identity or 0 | list of hosts | bool anonymous
 //! plan                        name | members in the settings, such as "1,2"
@@ -32,9 +40,11 @@ use crate::server::Founding;
 use crate::server::backup::{CaptureReply, Form};
 use crate::server::bootstrap::Survey;
 use crate::server::catalog::{Catalog, members_text, parse_members};
+use crate::server::changes::Statement;
 use crate::server::founding::OldData;
 use crate::server::part_file::PartFile;
-use crate::server::{HostStatus, PartStatus};
+use crate::server::preamble::is_part_name;
+use crate::server::{HostStatus, Members, PartStatus, Risk};
 
 impl Wire for Survey {
     fn encode(&self, out: &mut BytesMut) {
@@ -50,7 +60,8 @@ impl Wire for Survey {
             out,
         );
         put_list(self.survivors.iter().cloned(), out);
-        put_list(self.empty.iter().cloned(), out);
+        put_list(self.empty.iter().map(PartFile::to_string), out);
+        self.replicas.unwrap_or(0).encode(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -69,7 +80,8 @@ impl Wire for Survey {
                 Ok((name, members))
             })?,
             survivors: take_list(input, take_text)?,
-            empty: take_list(input, take_text)?,
+            empty: take_list(input, take_file)?,
+            replicas: Some(u64::decode(input)?).filter(|replicas| *replicas != 0),
         })
     }
 }
@@ -158,6 +170,9 @@ impl Wire for HostStatus {
         self.refused.encode(out);
         put_list(self.parts.iter().cloned(), out);
         put_list(self.unopened.iter().cloned(), out);
+        self.reason.clone().unwrap_or_default().encode(out);
+        put_list(self.changes.iter().cloned(), out);
+        put_list(self.losses.iter().cloned(), out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -171,6 +186,9 @@ impl Wire for HostStatus {
             refused: u64::decode(input)?,
             parts: take_list(input, PartStatus::decode)?,
             unopened: take_list(input, take_text)?,
+            reason: take_reason(input)?,
+            changes: take_list(input, take_text)?,
+            losses: take_list(input, take_text)?,
         })
     }
 }
@@ -187,6 +205,11 @@ impl Wire for PartStatus {
         put_list(self.members.iter().map(|node| node.0), out);
         put_texts_by_node(&self.unreachable, out);
         put_list(self.warnings.iter().cloned(), out);
+        put_list(self.desired_members.iter().map(|node| node.0), out);
+        put_rule(self.rule, out);
+        self.obstacle.clone().unwrap_or_default().encode(out);
+        self.is_stalled.encode(out);
+        self.awaits_upgrade.encode(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -195,13 +218,75 @@ impl Wire for PartStatus {
             kind: take_text(input)?,
             is_live: bool::decode(input)?,
             is_ready: bool::decode(input)?,
-            reason: Some(take_text(input)?).filter(|reason| !reason.is_empty()),
+            reason: take_reason(input)?,
             summary: take_text(input)?,
             members: take_list(input, take_node)?,
             unreachable: take_texts_by_node(input)?,
             warnings: take_list(input, take_text)?,
+            desired_members: take_list(input, take_node)?,
+            rule: take_rule(input)?,
+            obstacle: take_reason(input)?,
+            is_stalled: bool::decode(input)?,
+            awaits_upgrade: bool::decode(input)?,
         })
     }
+}
+
+impl Wire for Statement {
+    fn encode(&self, out: &mut BytesMut) {
+        self.part.encode(out);
+        put_rule(Some(self.rule), out);
+        let (kind, text) = match self.risk.clone() {
+            Risk::Safe => (0, String::new()),
+            Risk::Unsure(text) => (1, text),
+            Risk::Loss(text) => (2, text),
+            Risk::Final(text) => (3, text),
+            Risk::Impossible(text) => (4, text),
+        };
+        out.put_u8(kind);
+        text.encode(out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let part = Some(String::decode(input)?).filter(|name| is_part_name(name));
+        let part = part.ok_or(DecodeError::Mismatch { field: "part" })?;
+        let rule = take_rule(input)?.ok_or(DecodeError::Mismatch { field: "rule" })?;
+        let risk = match (input.try_get_u8()?, take_text(input)?) {
+            (0, _) => Risk::Safe,
+            (1, text) => Risk::Unsure(text),
+            (2, text) => Risk::Loss(text),
+            (3, text) => Risk::Final(text),
+            (4, text) => Risk::Impossible(text),
+            (found, _) => return Err(DecodeError::UnknownKind { field: "risk", found }),
+        };
+        Ok(Self { part, rule, risk })
+    }
+}
+
+/// An answer that is only a list.
+pub(crate) struct List<T>(pub(crate) Vec<T>);
+
+impl<T: Clone + Wire> Wire for List<T> {
+    fn encode(&self, out: &mut BytesMut) {
+        put_list(self.0.iter().cloned(), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        take_list(input, T::decode).map(Self)
+    }
+}
+
+fn put_rule(rule: Option<Members>, out: &mut BytesMut) {
+    let known = (0..).zip(RULES).find(|(_, known)| Some(*known) == rule);
+    out.put_u8(known.map_or(u8::MAX, |(number, _)| number));
+}
+
+fn take_rule(input: &mut Bytes) -> Result<Option<Members>, DecodeError> {
+    Ok(RULES.get(usize::from(input.try_get_u8()?)).copied())
+}
+
+fn take_reason(input: &mut Bytes) -> Result<Option<String>, DecodeError> {
+    Ok(Some(take_text(input)?).filter(|reason| !reason.is_empty()))
 }
 
 /// Writes a list. Each item has a length prefix, so that readers can skip fields they do not know.
@@ -245,3 +330,6 @@ fn take_text(input: &mut Bytes) -> Result<String, DecodeError> {
 pub(super) fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
+
+const RULES: [Members; 5] =
+    [Members::Fixed, Members::Managed, Members::AllHosts, Members::Local, Members::Stateless];

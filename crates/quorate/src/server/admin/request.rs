@@ -6,23 +6,28 @@
 //! Survey       u8 1 | bool has news | invitation survey
 //! Status       u8 2                              status
 //! Statuses     u8 3                              statuses
-//! Change       u8 4 | change | selection         text
-//! ChangePart   u8 5 | change | part              text
+//! Change       u8 4 | change | bool reader | selection   text
+//! Retire       u8 5 | part
 //! Backup       u8 6 | selection                  u64 session
 //! Capture      u8 7 | part                       capture
 //! Resume       u8 8 | u64 session
 //! Chunk        u8 9 | u64 session | u64 number   bytes
 //! Close        u8 10 | u64 session
 //! Claim        u8 11 | part | u64 node | claim   claim
-//! Leave        u8 12 | selection
-//! Stay         u8 13
+//! Propose      u8 12 | text of a record          bool is decided
+//! Inquire      u8 13 | inquiry                   list of statements
 //! Introduce    u8 14 | u64 node | address
-//! Init         u8 15                             bool is new
+//! Init         u8 15 | bool forced               bool is new
 //! Found        u8 16                             bool is new
+//! Exchange     u8 17 | u64 sender | invitation   survey
+//! Restore      u8 18 | bool is staged            text
+//! RestoreStep  u8 19 | step                      u64 time of the backup, or 0
 //!
+//! inquiry     u64 node | u64 recoveries | u64 number | list of parts | list of drained parts
 //! invitation  u64 identity, or 0 for none; then u64 sender | u64 receiver
 //! change      u8 0 | u64 node | address, or u8 1 | u64 node | bool is forced
-//! selection   list of names | bool is forced
+//! selection   list of names | bool is forced | bool skips silent hosts
+//! step        u8 0 | u64 copy | u64 offset | bytes, or u8 1 to check, or u8 2 | u64 time to commit
 //! ```
 
 use bytes::{Buf as _, BufMut as _};
@@ -31,8 +36,11 @@ use quorate_core::{Bytes, BytesMut, DecodeError, NodeId, Wire};
 
 use super::Selection;
 use super::message::{put_list, take_list, take_node};
+use crate::server::changes::Inquiry;
+use crate::server::record::{Record, Version};
+use crate::server::restore::RestoreStep;
 use crate::server::security::Right;
-use crate::server::{Init, MemberChange};
+use crate::server::{Init, MemberChange, Role};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Request {
@@ -44,9 +52,9 @@ pub(crate) enum Request {
     /// Asks the receiver to collect the status of every host.
     Statuses,
     /// Adds or removes a host in the cluster and in the selected parts.
-    Change { change: MemberChange, selection: Selection },
-    /// Applies a membership change to one part that the receiver runs.
-    ChangePart { change: MemberChange, part: String },
+    Change { change: MemberChange, role: Role, selection: Selection },
+    /// Retires a part.
+    Retire { part: String },
     /// Starts a backup of the cluster, and returns a session from which to download it.
     Backup { selection: Selection },
     /// Opens a session with the receiver's data of one part. May pause the part's writes.
@@ -59,14 +67,20 @@ pub(crate) enum Request {
     Close { session: u64 },
     /// Checks a part for a rollback against the claim that `witness` remembers. See `claims.rs`.
     Claim { part: String, witness: NodeId, recalled: Claim },
-    /// Prepares the selected parts of the receiver for its removal.
-    Leave { selection: Selection },
-    /// Undoes `Leave`.
-    Stay,
+    /// Asks a voter to run a ballot for the next version of the record.
+    Propose { record: Record },
+    /// Asks the parts of the receiver what would be lost with a host.
+    Inquire { inquiry: Inquiry },
+    /// Like `Survey`, but the receiver first surveys the sender, and stores the news.
+    Exchange { from: NodeId, invitation: Option<Invitation> },
     /// Asks the receiver to survey a host that it does not know. See `rejoin.rs`.
     Introduce { node: NodeId, address: String },
     /// Founds the cluster.
-    Init,
+    Init { is_forced: bool },
+    /// Founds the cluster from the backup that the receiver has staged, or else from its last one.
+    Restore { is_staged: bool },
+    /// See `restore/online.rs`.
+    RestoreStep { step: RestoreStep },
     /// The step of `Init` at the lowest first member.
     Found,
 }
@@ -80,6 +94,18 @@ pub(crate) struct Invitation {
 }
 
 impl Request {
+    /// Other hosts carry out the steps of an operator's request, but never begin one.
+    pub(super) const fn is_step(&self) -> bool {
+        !matches!(
+            self,
+            Self::Init { .. }
+                | Self::Restore { .. }
+                | Self::Change { .. }
+                | Self::Retire { .. }
+                | Self::Backup { .. }
+        )
+    }
+
     pub(super) const fn needed_right(&self) -> Right {
         match self {
             Self::Survey { .. } | Self::Status | Self::Statuses => Right::Reader,
@@ -92,25 +118,25 @@ impl Wire for Request {
     fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Survey { has_news, invitation } => {
-                out.put_u8(1);
-                has_news.encode(out);
-                invitation.map_or(0, |invitation| invitation.identity).encode(out);
-                if let Some(Invitation { from, to, .. }) = invitation {
-                    from.0.encode(out);
-                    to.0.encode(out);
-                }
+                out.put_slice(&[1, (*has_news).into()]);
+                put_invitation(*invitation, out);
+            }
+            Self::Exchange { from, invitation } => {
+                out.put_u8(17);
+                from.0.encode(out);
+                put_invitation(*invitation, out);
             }
             Self::Status => out.put_u8(2),
             Self::Statuses => out.put_u8(3),
 
-            Self::Change { change, selection } => {
+            Self::Change { change, role, selection } => {
                 out.put_u8(4);
                 change.encode(out);
+                (*role == Role::Reader).encode(out);
                 selection.encode(out);
             }
-            Self::ChangePart { change, part } => {
+            Self::Retire { part } => {
                 out.put_u8(5);
-                change.encode(out);
                 part.encode(out);
             }
 
@@ -142,17 +168,25 @@ impl Wire for Request {
                 witness.0.encode(out);
                 recalled.encode(out);
             }
-            Self::Leave { selection } => {
+            Self::Propose { record } => {
                 out.put_u8(12);
-                selection.encode(out);
+                record.to_string().encode(out);
             }
-            Self::Stay => out.put_u8(13),
+            Self::Inquire { inquiry } => {
+                out.put_u8(13);
+                inquiry.encode(out);
+            }
             Self::Introduce { node, address } => {
                 out.put_u8(14);
                 node.0.encode(out);
                 address.encode(out);
             }
-            Self::Init => out.put_u8(15),
+            Self::Init { is_forced } => out.put_slice(&[15, (*is_forced).into()]),
+            Self::Restore { is_staged } => out.put_slice(&[18, (*is_staged).into()]),
+            Self::RestoreStep { step } => {
+                out.put_u8(19);
+                step.encode(out);
+            }
             Self::Found => out.put_u8(16),
         }
     }
@@ -166,12 +200,10 @@ impl Wire for Request {
             3 => Self::Statuses,
             4 => Self::Change {
                 change: MemberChange::decode(input)?,
+                role: if bool::decode(input)? { Role::Reader } else { Role::Voter },
                 selection: Selection::decode(input)?,
             },
-            5 => Self::ChangePart {
-                change: MemberChange::decode(input)?,
-                part: String::decode(input)?,
-            },
+            5 => Self::Retire { part: String::decode(input)? },
             6 => Self::Backup { selection: Selection::decode(input)? },
             7 => Self::Capture { part: String::decode(input)? },
             8 => Self::Resume { session: u64::decode(input)? },
@@ -182,13 +214,27 @@ impl Wire for Request {
                 witness: take_node(input)?,
                 recalled: Claim::decode(input)?,
             },
-            12 => Self::Leave { selection: Selection::decode(input)? },
-            13 => Self::Stay,
+            12 => {
+                let record = Record::parse(&String::decode(input)?);
+                Self::Propose { record: record.ok_or(DecodeError::Mismatch { field: "record" })? }
+            }
+            13 => Self::Inquire { inquiry: Inquiry::decode(input)? },
             14 => Self::Introduce { node: take_node(input)?, address: String::decode(input)? },
-            15 => Self::Init,
+            15 => Self::Init { is_forced: bool::decode(input)? },
             16 => Self::Found,
+            17 => Self::Exchange { from: take_node(input)?, invitation: take_invitation(input)? },
+            18 => Self::Restore { is_staged: bool::decode(input)? },
+            19 => Self::RestoreStep { step: RestoreStep::decode(input)? },
             found => return Err(DecodeError::UnknownKind { field: "request", found }),
         })
+    }
+}
+
+fn put_invitation(invitation: Option<Invitation>, out: &mut BytesMut) {
+    invitation.map_or(0, |invitation| invitation.identity).encode(out);
+    if let Some(Invitation { from, to, .. }) = invitation {
+        from.0.encode(out);
+        to.0.encode(out);
     }
 }
 
@@ -197,6 +243,56 @@ fn take_invitation(input: &mut Bytes) -> Result<Option<Invitation>, DecodeError>
         0 => None,
         identity => Some(Invitation { identity, from: take_node(input)?, to: take_node(input)? }),
     })
+}
+
+impl Wire for Inquiry {
+    fn encode(&self, out: &mut BytesMut) {
+        self.node.0.encode(out);
+        self.version.recoveries.encode(out);
+        self.version.number.encode(out);
+        put_list(self.parts.iter().cloned(), out);
+        put_list(self.drained.iter().cloned(), out);
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(Self {
+            node: take_node(input)?,
+            version: Version { recoveries: u64::decode(input)?, number: u64::decode(input)? },
+            parts: take_list(input, String::decode)?,
+            drained: take_list(input, String::decode)?,
+        })
+    }
+}
+
+impl Wire for RestoreStep {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Self::Write { copy, offset, data } => {
+                out.put_u8(0);
+                copy.encode(out);
+                offset.encode(out);
+                data.encode(out);
+            }
+            Self::Check => out.put_u8(1),
+            Self::Commit { wall_millis } => {
+                out.put_u8(2);
+                wall_millis.encode(out);
+            }
+        }
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        Ok(match input.try_get_u8()? {
+            0 => Self::Write {
+                copy: u64::decode(input)?,
+                offset: u64::decode(input)?,
+                data: Bytes::decode(input)?,
+            },
+            1 => Self::Check,
+            2 => Self::Commit { wall_millis: u64::decode(input)? },
+            found => return Err(DecodeError::UnknownKind { field: "step", found }),
+        })
+    }
 }
 
 impl Wire for Init {
@@ -238,9 +334,14 @@ impl Wire for Selection {
     fn encode(&self, out: &mut BytesMut) {
         put_list(self.parts.iter().cloned(), out);
         self.is_forced.encode(out);
+        self.skips_silent_hosts.encode(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { parts: take_list(input, String::decode)?, is_forced: bool::decode(input)? })
+        Ok(Self {
+            parts: take_list(input, String::decode)?,
+            is_forced: bool::decode(input)?,
+            skips_silent_hosts: bool::decode(input)?,
+        })
     }
 }

@@ -9,14 +9,16 @@ use std::collections::BTreeSet;
 pub struct Selection {
     /// Empty for all parts.
     pub parts: BTreeSet<String>,
-    /// Whether a backup skips unavailable members, or a removal ignores objections.
+    /// Whether a backup skips all members and parts that fail.
     pub is_forced: bool,
+    /// Whether a backup skips the hosts that do not answer.
+    pub skips_silent_hosts: bool,
 }
 
 #[doc(hidden)]
 impl Selection {
     pub fn of(parts: &[impl ToString]) -> Self {
-        Self { parts: parts.iter().map(ToString::to_string).collect(), is_forced: false }
+        Self { parts: parts.iter().map(ToString::to_string).collect(), ..Self::default() }
     }
 
     #[must_use]

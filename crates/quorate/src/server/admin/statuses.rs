@@ -68,19 +68,17 @@ impl Statuses {
         }
         if host.unopened.contains(name) {
             return Err(
-                "it has data, but is not open; delete the directory of a retired part".into()
+                "it has data, but is not open; run `quorate retire` for an unused part".into()
             );
         }
         let part = part.ok_or("the part is not open")?;
         if part.is_live { Ok(part) } else { Err(part.reason.clone().unwrap_or_default()) }
     }
 
-    /// Returns whether `node` may have a directory of the part `name` without running that part.
-    pub(crate) fn may_have_idle_data(&self, node: NodeId, name: &str) -> bool {
-        let Some(Ok(host)) = self.0.get(&node) else { return true };
-        let has_ended =
-            |part: &PartStatus| !part.is_live || part.reason.as_deref() == Some(STOPPED);
-        host.unopened.contains(name) || host.parts.iter().any(|it| it.name == name && has_ended(it))
+    /// Like `live_part`, and also fails for a part that has been stopped.
+    pub(crate) fn running_part(&self, node: NodeId, name: &str) -> Result<&PartStatus, String> {
+        let part = self.live_part(node, name)?;
+        if part.reason.as_deref() == Some(STOPPED) { Err(STOPPED.to_owned()) } else { Ok(part) }
     }
 }
 

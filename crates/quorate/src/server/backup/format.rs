@@ -41,6 +41,7 @@ pub struct BackupInfo {
 }
 
 #[derive(Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "blocks are handled one at a time")]
 pub(crate) enum Block {
     Head { wall_millis: u64, catalog: Catalog },
     Section(Section),

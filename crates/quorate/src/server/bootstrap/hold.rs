@@ -25,6 +25,10 @@ struct Held {
 pub(crate) enum Cause {
     /// The part is new as far as this host knows, and waits for `init` or for other hosts.
     New,
+    /// The part is new in a working cluster, and waits until its other members have opened it.
+    Upgrade,
+    /// The handle was started with members that have turned out to be wrong.
+    Restart,
     /// The part has data that this host lacks, or must not serve yet.
     Data,
     /// This host is not among the part's fixed members, so the part is never released. This is not

@@ -2,16 +2,17 @@
 //! that are read here.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, BufReader, Read};
-use std::time::Duration;
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use quorate_core::{Disk as _, File as _, NodeId};
-use quorate_wal::data_dir::{DataDir, Place};
+use quorate_wal::data_dir::{DataDir, HOST_DIRECTORY, Place};
 use quorate_wal::disk::DirectoryFile;
 
-use super::{ALL_PARTS, ANEW, LOGS, RECOVER, RECOVERING, REGROW, STATE, SURVIVOR, clear};
-use crate::server::catalog::{members_text, parse_members};
-use crate::server::{Attached, MemberChange, Part};
+use super::{ALL_PARTS, ANEW, LOGS, LOSS, RECOVER, RECOVERING, REGROW, STATE, SURVIVOR, clear};
+use crate::server::catalog::parse_members;
+use crate::server::{Attached, Part, Shared};
 
 /// The role of a part in a recovery.
 #[doc(hidden)]
@@ -33,21 +34,19 @@ pub(crate) struct Recoveries {
     wanted: BTreeMap<String, Recovery>,
     /// The parts that have already been given their role.
     taken: BTreeSet<String>,
+    /// The parts that have recovered, and must not do so at a later start.
+    confirmed: BTreeSet<String>,
 }
 
 /// Adapts a file with positional reads to `Read`.
-struct FileReader {
+pub(super) struct FileReader {
     file: DirectoryFile,
     offset: u64,
 }
 
 impl Recoveries {
-    /// Reads and deletes `host.recover`. A later start must not recover again, because that would
-    /// drop the members added since, along with their newest writes.
-    pub(crate) fn take_from(directory: &DataDir) -> io::Result<Self> {
-        let Some(text) = directory.read_text(RECOVER)? else { return Ok(Self::default()) };
-        directory.remove(RECOVER)?;
-
+    pub(crate) fn read(directory: &DataDir) -> io::Result<Self> {
+        let text = directory.read_text(RECOVER)?.unwrap_or_default();
         let mut wanted = BTreeMap::new();
         for (name, role) in text.lines().filter_map(|line| line.split_once(' ')) {
             // A later command overrides the earlier ones.
@@ -61,7 +60,7 @@ impl Recoveries {
             };
             wanted.insert(name.to_owned(), role);
         }
-        Ok(Self { wanted, taken: BTreeSet::new() })
+        Ok(Self { wanted, ..Self::default() })
     }
 
     /// Returns the parts that continue from the data of this host, or `*` for all.
@@ -72,9 +71,87 @@ impl Recoveries {
 
     /// Returns the role of a part that is to be recovered, but only once.
     pub(crate) fn take(&mut self, name: &str) -> Option<Recovery> {
-        let role = *self.wanted.get(name).or_else(|| self.wanted.get(ALL_PARTS))?;
+        let role = self.pending(name)?;
         let is_first = self.taken.insert(name.to_owned());
         is_first.then_some(role)
+    }
+
+    fn pending(&self, name: &str) -> Option<Recovery> {
+        let of_all = self.wanted.get(ALL_PARTS).filter(|_| name != HOST_DIRECTORY);
+        self.wanted.get(name).or(of_all).copied().filter(|_| !self.confirmed.contains(name))
+    }
+
+    /// Returns the text of `host.recover` without the confirmed parts. It names the `known` parts
+    /// in place of all, so that a part which is added much later is not recovered.
+    fn remaining(&self, mut known: BTreeSet<String>) -> String {
+        known.extend(self.wanted.keys().filter(|name| *name != ALL_PARTS).cloned());
+        let lines = known.iter().filter_map(|name| {
+            let role = match self.pending(name)? {
+                Recovery::Survivor => SURVIVOR,
+                Recovery::AcceptsLoss => LOSS,
+                Recovery::BeginsAnew => ANEW,
+            };
+            Some(format!("{name} {role}\n"))
+        });
+        lines.collect()
+    }
+}
+
+impl Shared {
+    /// Makes this host the only voter of the record, if it is the survivor of a recovery.
+    pub(crate) async fn resume_recovery(self: &Arc<Self>) {
+        let is_pending = self.recoveries.lock().pending(HOST_DIRECTORY).is_some();
+        if !is_pending || self.context.identity().is_none() {
+            return;
+        }
+
+        // The request may be older than the work of the other hosts.
+        let view = self.view();
+        let voters = view.own.catalog.record().voters();
+        let working =
+            view.answers.values().filter(|it| voters.contains(&it.node) && !it.active.is_empty());
+        if 2 * working.count() <= voters.len() {
+            let node = view.own.node;
+            let recovers_parts = view.own.survivors.len() > 1;
+            let recovered = self.edit_catalog(move |catalog| {
+                catalog.agreement.overrule(|record| record.recover(node, recovers_parts));
+            });
+            if recovered.await.is_err() {
+                return;
+            }
+        }
+        // After a failure, the next start recovers the record again, which is harmless.
+        _ = self.confirm_recovery(HOST_DIRECTORY).await;
+    }
+
+    /// Removes the part `name` from `host.recover`.
+    async fn confirm_recovery(self: &Arc<Self>, name: &str) -> io::Result<()> {
+        let host = Arc::clone(self);
+        let name = name.to_owned();
+        let written = self.write_exclusively(async move {
+            let node = host.context.config.node;
+            let catalog = host.context.catalog.lock().clone();
+            let local = catalog.local_parts().filter(|part| part.node == node);
+            let mut known = host.unopened_parts();
+            known.extend(local.map(|part| part.name.to_owned()));
+            known.extend(host.attached().iter().map(|it| it.part.name().to_owned()));
+
+            host.recoveries.lock().confirmed.insert(name.clone());
+            let text = host.recoveries.lock().remaining(known);
+            let context = Arc::clone(&host.context);
+            let save = move || {
+                let place = context.disks.of_host().map_err(io::Error::other)?;
+                let files = DataDir::new(place.open()?);
+                if text.is_empty() {
+                    files.remove(RECOVER)
+                } else {
+                    files.replace(RECOVER, text.as_bytes())
+                }
+            };
+            let saved = host.context.runtime.blocking(save).await.flatten();
+            saved.inspect_err(|_| _ = host.recoveries.lock().confirmed.remove(&name))
+        });
+        written.await
     }
 }
 
@@ -124,7 +201,7 @@ impl Part {
     /// that.
     #[must_use]
     pub fn is_restore_unconfirmed(&self) -> bool {
-        self.0.pending_members.lock().contains(&self.node())
+        self.0.is_restore_unconfirmed.load(Ordering::Relaxed)
     }
 
     #[must_use]
@@ -137,73 +214,59 @@ impl Part {
         let place = self.place();
         self.runtime().blocking(move || DataDir::new(place.open()?).remove(RECOVERING)).await?
     }
-}
 
-impl Attached {
-    /// Adds the other members to a part that was restored as a single node. Returns at once for any
-    /// other part.
-    pub(crate) async fn add_members_after_restore(&self) {
-        let part = &self.part;
-
-        // Wait until the restore is confirmed. Each call times out after 10 s.
-        while self.next_pending_member().is_some() && part.wait_for_release().await.is_err() {}
-
-        while let Some(node) = self.next_pending_member() {
-            // A host that the operator has removed meanwhile is skipped.
-            if let Some(address) = part.hosts().remove(&node) {
-                let adding = self.operations.change(MemberChange::Add { node, address });
-                if part.runtime().within(ADD_WITHIN, adding).await != Some(Ok(())) {
-                    // Move this host to the back of the queue, so that it does not block the
-                    // others.
-                    part.0.pending_members.lock().rotate_left(1);
-                    part.runtime().sleep(RETRY_AFTER).await;
-                    continue;
-                }
-            }
-
-            // If the list cannot be saved, the next start adds this member again, which is
-            // harmless.
-            if part.remove_pending_member(node).await.is_err() {
-                part.0.pending_members.lock().retain(|member| *member != node);
-            }
-        }
+    /// Keeps later starts from recovering the part again. Call it once the recovery is durable.
+    pub(crate) async fn confirm_recovery(&self) -> io::Result<()> {
+        let host = self.shared().ok_or_else(|| io::Error::other("the host has stopped"))?;
+        host.confirm_recovery(self.name()).await
     }
 
-    fn next_pending_member(&self) -> Option<NodeId> {
-        self.part.0.pending_members.lock().first().copied()
-    }
-}
-
-impl Part {
-    /// Durably removes `node` from the pending members. Removing this node confirms the restore.
-    pub(crate) async fn remove_pending_member(&self, node: NodeId) -> io::Result<()> {
-        let mut members: BTreeSet<NodeId> = self.0.pending_members.lock().iter().copied().collect();
-        if !members.remove(&node) {
-            return Ok(());
+    pub(crate) async fn confirm_restore(&self) -> io::Result<()> {
+        if self.is_restore_unconfirmed() {
+            let place = self.place();
+            self.runtime().blocking(move || DataDir::new(place.open()?).remove(REGROW)).await??;
+            self.0.is_restore_unconfirmed.store(false, Ordering::Relaxed);
         }
-
-        let place = self.place();
-        let save = move || {
-            let directory = DataDir::new(place.open()?);
-            if members.is_empty() {
-                return directory.remove(REGROW);
-            }
-            directory.replace(REGROW, members_text(&members).as_bytes())
-        };
-        self.runtime().blocking(save).await??;
-        self.0.pending_members.lock().retain(|member| *member != node);
         Ok(())
     }
 }
 
-/// Returns the members that a restored part has yet to add. Blocks on disk I/O.
-pub(crate) fn read_pending_members(place: &Place) -> io::Result<Vec<NodeId>> {
+impl Attached {
+    /// Confirms the recovery of the part once it is ready. Returns false while one is pending.
+    pub(crate) async fn confirm_recovery(&self) -> bool {
+        let Some(host) = self.part.shared() else { return true };
+        if host.recoveries.lock().pending(self.part.name()).is_none() {
+            return true;
+        }
+        let has_recovered = self.part.recovery().is_none() || self.status().await.is_ready;
+        has_recovered && self.part.confirm_recovery().await.is_ok()
+    }
+}
+
+/// Returns whether the part was restored at `node` alone, and has not run since. Blocks on disk
+/// I/O.
+pub(crate) fn is_restore_unconfirmed(place: &Place, node: NodeId) -> io::Result<bool> {
     let text = DataDir::new(place.open()?).read_text(REGROW)?.unwrap_or_default();
-    Ok(parse_members(text.trim()).into_iter().flatten().collect())
+    Ok(parse_members(text.trim()).is_some_and(|members| members.contains(&node)))
 }
 
 fn read(place: &Place, name: &str) -> io::Result<impl Read + use<>> {
-    Ok(BufReader::new(FileReader { file: place.open()?.open(name)?, offset: 0 }))
+    FileReader::open(place, name).map(BufReader::new)
+}
+
+impl FileReader {
+    pub(super) fn open(place: &Place, name: &str) -> io::Result<Self> {
+        Ok(Self { file: place.open()?.open(name)?, offset: 0 })
+    }
+}
+
+/// A restore only rewinds.
+impl Seek for FileReader {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let SeekFrom::Start(offset) = to else { return Err(io::ErrorKind::Unsupported.into()) };
+        self.offset = offset;
+        Ok(offset)
+    }
 }
 
 impl Read for FileReader {
@@ -213,8 +276,3 @@ impl Read for FileReader {
         Ok(count)
     }
 }
-
-/// How long to wait for one member. The change continues after this, and is awaited again later.
-const ADD_WITHIN: Duration = Duration::from_secs(60);
-
-const RETRY_AFTER: Duration = Duration::from_secs(1);

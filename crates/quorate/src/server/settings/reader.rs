@@ -12,6 +12,8 @@ use std::path::PathBuf;
 
 use super::ToValue;
 use super::{ConfigError, Value};
+#[cfg(feature = "toml")]
+use crate::server::backup::{BackupSchedule, is_url};
 
 /// The settings that have not been taken yet.
 #[doc(hidden)]
@@ -86,6 +88,30 @@ impl Reader {
         self.set(key, field, |value| Ok(base.join(value.path()?)))
     }
 
+    /// Like `set`, for the section `backup`.
+    #[cfg(feature = "toml")]
+    pub(crate) fn set_backup(
+        &mut self,
+        field: &mut Option<BackupSchedule>,
+    ) -> Result<(), ConfigError> {
+        let keys = ["backup.to", "backup.every", "backup.keep"];
+        if self.sections.contains_key("backup")
+            || keys.iter().any(|key| self.variable(key).is_some())
+        {
+            *field = Some(BackupSchedule::new(""));
+        }
+        let Some(schedule) = field else { return Ok(()) };
+
+        let is_in_file = self.variable(keys[0]).is_none();
+        let base = self.path.parent().filter(|_| is_in_file).map(PathBuf::from).unwrap_or_default();
+        self.set(keys[0], &mut schedule.to, |value| match value.clone().text()? {
+            url if is_url(&url) => Ok(url),
+            _ => Ok(base.join(value.path()?).to_string_lossy().into_owned()),
+        })?;
+        self.set(keys[1], &mut schedule.every, Value::duration)?;
+        self.set(keys[2], &mut schedule.keep, Value::count)
+    }
+
     /// Fails if one of `keys`, or one that TLS needs, was not set. Call `check_rest` first, because
     /// a misspelled key explains a missing one.
     pub fn require(&self, keys: &[&'static str]) -> Result<(), ConfigError> {
@@ -116,16 +142,19 @@ impl Reader {
     #[must_use]
     pub fn to_table(&self) -> Vec<(String, Value)> {
         let mut table = Vec::new();
-        let mut tls = Vec::new();
+        let mut sections: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         // TOML has no `null`, so a field without a value is left out.
         for (key, value) in self.fields.iter().filter_map(|(key, it)| Some((key, it.clone()?))) {
-            match key.strip_prefix("tls.") {
-                Some(key) => tls.push((key.to_owned(), value)),
+            match key.split_once('.') {
+                Some((section, key)) => {
+                    sections.entry(section).or_default().push((key.to_owned(), value));
+                }
                 None => table.push(((*key).to_owned(), value)),
             }
         }
 
-        table.extend((!tls.is_empty()).then(|| ("tls".to_owned(), Value::Table(tls))));
+        table
+            .extend(sections.into_iter().map(|(name, keys)| (name.to_owned(), Value::Table(keys))));
         table
     }
 
@@ -179,6 +208,16 @@ impl Reader {
         self.settings.insert(key, Setting { line, value });
     }
 
+    /// Returns whether `key` is one text, and not a table or a list of pairs.
+    #[cfg(feature = "toml")]
+    pub(crate) fn has_template(&self, key: &str) -> bool {
+        match (self.variable(key), self.settings.get(key).map(|setting| &setting.value)) {
+            (Some(text), _) => text.contains('{'),
+            (None, Some(Value::Variable(text))) => text.contains('{'),
+            (None, value) => matches!(value, Some(Value::Text(_))),
+        }
+    }
+
     pub(super) fn mentions_tls(&self) -> bool {
         let keys = ["domain", "authorities", "certificate", "key", "stage", "identities"];
         let has_variable = |key: &str| self.variable(&format!("tls.{key}")).is_some();
@@ -226,7 +265,7 @@ impl fmt::Debug for Reader {
 /// Returns whether a table is a section of separate settings. Other tables, such as `peers`, are a
 /// single value.
 pub(super) fn is_section(parent: &str, key: &str) -> bool {
-    key == "tls" || key == "parts" || parent == "parts."
+    ["backup", "parts", "tls"].contains(&key) || parent == "parts."
 }
 
 const REQUIRED_FOR_TLS: [&str; 4] = ["tls.domain", "tls.authorities", "tls.certificate", "tls.key"];

@@ -10,6 +10,8 @@ use quorate_core::NodeId;
 #[cfg(feature = "toml")]
 use quorate_core::settings::parse_duration;
 
+use crate::server::config::{PLACEHOLDER, REPLICAS_MAX};
+
 /// A value of the file, or of the environment.
 #[doc(hidden)]
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -128,6 +130,26 @@ impl Value {
             Self::Text(text) | Self::Variable(text) => text.parse().map_err(|_| NO_NODE),
             _ => Err(NO_NODE),
         }
+    }
+
+    /// Reads a node, or a host name that ends in one, such as `shop-2` or `shop-2.internal`.
+    pub fn node_or_host_name(self) -> Converted<NodeId> {
+        let (Self::Text(name) | Self::Variable(name)) = &self else { return self.node() };
+        let label = name.split('.').next().unwrap_or_default();
+        match label.rsplit_once('-').filter(|(stem, _)| stem.contains(char::is_alphabetic)) {
+            Some((_, number)) => number.parse().map(NodeId).map_err(|_| NO_NODE),
+            None => self.node(),
+        }
+    }
+
+    pub fn template(self) -> Converted<String> {
+        let template = self.text().ok().filter(|text| text.contains(PLACEHOLDER));
+        template.ok_or("expected an address with {n} for the id, such as \"db-{n}.db:7100\"")
+    }
+
+    pub fn replicas(self) -> Converted<u64> {
+        let number = self.number().ok().filter(|number| (1..=REPLICAS_MAX).contains(number));
+        number.ok_or("expected a number of hosts from 1 to 240")
     }
 
     pub fn nodes(self) -> Converted<BTreeSet<NodeId>> {

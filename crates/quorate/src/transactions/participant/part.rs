@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::{BoxFuture, FutureExt as _};
 use quorate_core::{NodeId, RequestError};
 use quorate_transactions::ledger::{Ledger, Resource};
 use quorate_transactions::two_phase;
@@ -9,13 +10,15 @@ use quorate_transport::directory::StartError;
 
 use super::{Participant, Waiting};
 use crate::running::{CoreConfig, Family};
-use crate::server::{Host, Kind, Members, PartStatus, Value, gauge};
+use crate::server::{Host, Kind, Members, Part, PartStatus, Risk, Value, gauge};
 
 impl<R: Resource> Participant<R> {
     /// Starts a node as the part `name` of `host`. Its peers are all hosts, including later ones.
     ///
-    /// A removed host gets no new transactions, but can finish its open ones. The status warns of
-    /// each transaction whose coordinator was removed.
+    /// A draining host votes no, and begins no transaction. It can be removed once its decisions
+    /// are delivered, unless its resource differs from the default: no other host has that data.
+    /// After a forced removal, the status warns of each transaction that the host has left in
+    /// doubt.
     ///
     /// Its table in the settings may have `vote_timeout`, `max_transactions`, `max_bytes`,
     /// `max_work_bytes`, `checkpoint_after` and `max_requests`.
@@ -58,10 +61,10 @@ impl<R: Resource> Participant<R> {
 }
 
 impl Waiting {
-    /// Fails at a removed host, whose transactions would stay in doubt once it is switched off.
+    /// Fails at a draining host, whose transactions would stay in doubt once it is switched off.
     pub(super) fn check_host(&self) -> Result<(), RequestError> {
-        if self.environment.part().is_host_removed() {
-            return Err(RequestError::refused("this host was removed: use another one"));
+        if self.environment.part().is_draining() {
+            return Err(RequestError::refused("this host is being removed: use another one"));
         }
         Ok(())
     }
@@ -69,11 +72,20 @@ impl Waiting {
 
 struct ParticipantPart<R: Resource>(Participant<R>);
 
+impl<R: Resource> ParticipantPart<R> {
+    fn examine(
+        &self,
+        examine: impl FnOnce(&Ledger<R>, &Waiting) -> Risk + Send + 'static,
+    ) -> BoxFuture<'_, Risk> {
+        let risk = self.0.running.at_once(|ledger, waiting| examine(ledger, waiting));
+        risk.map(|risk| risk.unwrap_or_else(|_| Risk::Unsure("it has stopped".to_owned()))).boxed()
+    }
+}
+
 impl<R: Resource> Family<Ledger<R>, Waiting> for ParticipantPart<R> {
     fn describe(ledger: &mut Ledger<R>, waiting: &mut Waiting, status: &mut PartStatus) {
         status.summary = format!("{} transactions in doubt", ledger.promised().count());
-        let usable = waiting.check_directory().and_then(|()| waiting.check_host());
-        if let Err(RequestError::Refused { reason }) = usable {
+        if let Err(RequestError::Refused { reason }) = waiting.check_directory() {
             status.set_unready(reason);
         }
     }
@@ -87,6 +99,36 @@ impl<R: Resource> Family<Ledger<R>, Waiting> for ParticipantPart<R> {
 
     fn prepare_stop(ledger: &mut Ledger<R>, _: &mut Waiting) {
         ledger.prepare_stop();
+    }
+
+    fn set_draining(ledger: &mut Ledger<R>, _: &mut Waiting, is_draining: bool) {
+        ledger.set_leaving(is_draining);
+    }
+
+    fn drain(&self, _: &Part) -> BoxFuture<'_, Risk> {
+        self.examine(|ledger, waiting| {
+            if let Err(RequestError::Refused { reason }) = waiting.check_directory() {
+                return Risk::Final(reason);
+            }
+            match (ledger.open_count(), ledger.has_data()) {
+                (0, false) => Risk::Safe,
+                (0, true) => Risk::Final("it has the only copy of its resource".to_owned()),
+                (open, _) => Risk::Loss(format!(
+                    "{open} of its transactions have not ended at all their hosts: start those"
+                )),
+            }
+        })
+    }
+
+    /// A coordinator does not remember its aborts, so only the participants know of those.
+    fn loss_without(&self, part: &Part, node: NodeId, _: bool) -> BoxFuture<'_, Risk> {
+        let own = part.node();
+        self.examine(move |ledger, _| {
+            match ledger.promised().filter(|(id, _)| id.coordinator == node).count() {
+                0 => Risk::Safe,
+                count => Risk::Loss(format!("{own} waits for {count} decisions of {node}")),
+            }
+        })
     }
 
     fn handle_new_hosts(&self) {

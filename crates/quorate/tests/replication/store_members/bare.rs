@@ -8,12 +8,12 @@ use quorate_harness::wait_async::until;
 use quorate_replication::leaderless::{self, Failed, Found, Store};
 use quorate_replication::{Bytes, NodeId};
 
-pub(super) struct Bare(Running<Store, OneCaller>);
+pub(crate) struct Bare(Running<Store, OneCaller>);
 
 struct OneCaller(Option<Caller<Result<Found, Failed>>>);
 
 impl Bare {
-    pub(super) async fn start(config: Config, founders: &[u64]) -> Self {
+    pub(crate) async fn start(config: Config, founders: &[u64]) -> Self {
         let settings = leaderless::Config::new(config.node, founders.iter().copied().map(NodeId));
         let host = Host::start(config).await.unwrap();
         let opening = host.open_part("main", Kind::new("store", Members::Managed)).await.unwrap();

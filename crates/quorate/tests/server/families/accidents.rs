@@ -174,7 +174,7 @@ fn all_kinds_recover_from_one_survivor() {
 
     let services = [1, 2, 3].map(|id| {
         world.builder(config(id)).recover(Some(NodeId(3)), &[]).unwrap();
-        let stored = if id == 3 { "* survivor\n" } else { "* loss\n" };
+        let stored = if id == 3 { "* survivor\n_host survivor\n" } else { "* loss\n" };
         assert_eq!(world.disk(id, "_host").content("host.recover").unwrap(), stored.as_bytes());
         Service::start(&world, config(id))
     });

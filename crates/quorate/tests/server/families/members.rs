@@ -91,7 +91,7 @@ fn all_kinds_follow_an_added_and_a_removed_host() {
         assert_eq!(world.time.run(fourth.cart().read(OrSet::len)), Ok(1));
     }
     world.pass(10);
-    world.time.run(first.bank.transact([(NodeId(4), 1)])).unwrap();
+    world.time.run(fourth.bank.transact([(NodeId(1), 1)])).unwrap();
     assert_eq!(first.cluster.members().len(), 4);
 
     world.time.run(fourth.cart().write(|cart| cart.add(2))).unwrap();
@@ -107,7 +107,9 @@ fn all_kinds_follow_an_added_and_a_removed_host() {
     world.crash(3);
     world.pass(30);
     let refusal = world.time.run(first.host.remove(NodeId(3))).unwrap_err();
-    assert_has(refusal, "the only copy of data in `carts`, `sagas`");
+    for name in ["bank", "carts", "register", "sagas", "store"] {
+        assert_has(&refusal, &format!("`{name}`: "));
+    }
 }
 
 #[test]
@@ -118,7 +120,7 @@ fn a_member_that_has_never_answered_is_not_removed_without_force() {
     world.pass(3);
 
     let refusal = world.time.run(first.host.remove(NodeId(4))).unwrap_err();
-    assert_has(refusal, "n4 may have the only copy of data in `carts`");
+    assert_has(refusal, "`carts`: n4 may have the only copy");
     assert_eq!(world.time.run(first.carts.members()).unwrap().len(), 4);
 }
 
@@ -133,19 +135,25 @@ fn a_host_whose_values_are_stopped_or_unopened_is_not_removed_without_force() {
     world.pass(10);
 
     world.time.run(carts.stop());
-    assert_has(world.time.run(first.remove(NodeId(3))).unwrap_err(), "data in `carts`");
+    assert_has(
+        world.time.run(first.remove(NodeId(3))).unwrap_err(),
+        "`carts`: n3 may have the only copy",
+    );
 
     world.crash(3);
     let _without_carts = world.start(config(3));
     world.pass(10);
-    assert_has(world.time.run(first.remove(NodeId(3))).unwrap_err(), "data in `carts`");
+    assert_has(
+        world.time.run(first.remove(NodeId(3))).unwrap_err(),
+        "`carts`: n3 may have the only copy",
+    );
 }
 
 #[test]
 fn a_removed_host_takes_no_work_after_a_restart() {
     let world = World::new(15);
     let [first, _second, _third] = bootstrap(&world);
-    world.time.run(first.host.remove(NodeId(3))).unwrap();
+    world.time.run(first.host.force_remove(NodeId(3))).unwrap();
     let assert_refuses = |removed: &Service| {
         assert_has(world.time.run(removed.cart().write(|_| ())).unwrap_err(), "removed");
         let submitted = world.time.run(removed.sagas.submit(SagaId(9), "trip", ""));
@@ -209,8 +217,8 @@ fn a_removed_host_hands_over_each_write_that_it_has_acknowledged() {
         acknowledged
     };
     let (acknowledged, removed) =
-        world.time.run(join(write_until_refused, first.host.remove(NodeId(3))));
-    removed.unwrap();
+        world.time.run(join(write_until_refused, first.host.force_remove(NodeId(3))));
+    assert!(!removed.unwrap().contains("`carts`"));
 
     world.pass(10);
     assert!(acknowledged > 0);

@@ -7,7 +7,7 @@ use futures::executor::block_on;
 use futures::future::join_all;
 use quorate::consensus::Register;
 use quorate::host::{Config, MemberChange};
-use quorate::internal::{AdminClient, Security, Selection};
+use quorate::internal::{AdminClient, Role, Security, Selection};
 use quorate::{Bytes, Host, NodeId};
 use quorate_harness::Site;
 use quorate_transactions::saga::{SagaId, Sagas};
@@ -64,13 +64,11 @@ async fn force_removes_a_host_whose_sagas_run_nowhere() {
     second.stop().await;
 
     let without_sagas = start(2).await;
-    assert_has(first.remove(NodeId(2)).await.unwrap_err(), "use force");
-
     let (addresses, timeout) = ([site.address(1)], Duration::from_secs(60));
     let tool = AdminClient::connect(&addresses, &Security::default(), None, timeout).await.unwrap();
     let removal = MemberChange::Remove { node: NodeId(2), is_forced: true };
-    let report = tool.change(removal, Selection::default()).await.unwrap();
-    assert_eq!(report, "sagas: the data of n2 stays in its directory\n");
+    let report = tool.change(removal, Role::Voter, Selection::default()).await.unwrap();
+    assert_eq!(report, "given up: `sagas`: it cannot be checked, because n2 has not opened it\n");
     tokio::join!(first.stop(), without_sagas.stop());
 }
 

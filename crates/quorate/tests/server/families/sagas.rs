@@ -235,9 +235,9 @@ fn a_host_is_removed_only_after_its_sagas_and_then_starts_none() {
     assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "1 open sagas");
     world.time.run(first.sagas.submit(SagaId(3), "trip", "")).unwrap();
     world.crash(1);
-    assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "data in `sagas`");
+    assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "n1 does not answer");
     let _without_sagas = world.start(config(1));
-    assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "data in `sagas`");
+    assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "n1 has not opened it");
     world.crash(1);
 
     let idle = Machine::start(&world, Steps::End);
@@ -260,7 +260,7 @@ fn a_host_whose_sagas_have_failed_is_not_removed_without_force() {
     world.time.run(first.sagas.submit(SagaId(2), "trip", "")).unwrap_err();
     assert!(!world.part(&first.host, "sagas").is_live);
 
-    assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "data in `sagas`");
+    assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "`sagas`: it has stopped");
 }
 
 #[test]
@@ -281,7 +281,9 @@ fn a_host_on_an_old_or_empty_directory_of_sagas_is_not_removed_without_force() {
         }
 
         let _without_the_saga = Machine::start(&world, Steps::Hang);
-        assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "empty or an old copy");
+        let cause =
+            if is_empty { "its directory is empty" } else { "its directory is an old copy" };
+        assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), cause);
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate::host::{HostStatus, Init, MemberChange};
-use quorate::internal::{AdminClient, Security, Selection};
+use quorate::internal::{AdminClient, Role, Security, Selection};
 use quorate::{NodeId, TlsConfig};
 
 use crate::{Cluster, Failure};
@@ -28,7 +28,7 @@ impl Administrator {
 
     /// `quorate init`.
     pub async fn init(&self) -> Result<Init, Failure> {
-        Ok(self.0.init().await?)
+        Ok(self.0.init(false).await?)
     }
 
     /// `quorate status`.
@@ -55,7 +55,7 @@ impl Administrator {
     }
 
     async fn change(&self, change: MemberChange) -> Result<String, Failure> {
-        Ok(self.0.change(change, Selection::default()).await?)
+        Ok(self.0.change(change, Role::Voter, Selection::default()).await?)
     }
 }
 

@@ -50,7 +50,7 @@ pub fn verify_backup(source: impl Read) -> Result<BackupInfo, BackupError> {
 }
 
 /// Makes the empty directory of this node a cluster of one, with the state in a backup. Then start
-/// this node, and [add](crate::Node::add) others with empty directories. The backup may also be
+/// this node, and its peers with empty directories, which it adds. The backup may also be
 /// from `quorate backup`, if the hosts had no other part.
 ///
 /// The cluster gets a new identity, and has none of the old members. Former clients get

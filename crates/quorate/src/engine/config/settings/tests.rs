@@ -25,6 +25,34 @@ fn read(text: impl AsRef<[u8]>, variables: &[(&str, &str)]) -> Result<Config, St
     Ok(config)
 }
 
+#[test]
+fn a_template_gives_the_peers_and_a_host_name_the_id() {
+    let text = "data = \"d\"\npeers = \"db-{n}.db:7100\"\nreplicas = 2\nfirst = 1\n";
+    let config = read(text, &[("QUORATE_NODE", "my-db-4.db.svc")]).unwrap();
+    assert!(config.peers.keys().eq(&[1, 2, 4].map(NodeId)));
+    assert_eq!(config.peers[&config.node], "db-4.db:7100");
+
+    let mistakes = [
+        (text.replace("{n}", "1"), "expected an address with {n}"),
+        (text.replace("= 2", "= 0"), "from 1 to 240"),
+        (text.replace("replicas = 2", ""), "lacks the setting `replicas`"),
+        (format!("replicas = 3\n{LEAST}"), "`replicas`"),
+    ];
+    for (text, reason) in mistakes {
+        let error = read(text, &[("QUORATE_NODE", "1")]).unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn a_schedule_has_defaults_and_keeps_its_url() {
+    let config = read(format!("{LEAST}[backup]\nto = \"s3://a/b\"\nkeep = 2"), &[]).unwrap();
+    let schedule = config.backup.unwrap();
+    assert_eq!((&*schedule.to, schedule.every.as_secs(), schedule.keep), ("s3://a/b", 3600, 2));
+    let without_place = read(format!("{LEAST}[backup]"), &[]).unwrap();
+    assert!(without_place.check().unwrap_err().to_string().contains("name a directory"));
+}
+
 fn with_source(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}"))
 }
@@ -136,7 +164,7 @@ fn a_mistake_is_reported_with_its_file_its_line_and_its_key() {
     assert!(below_peers.contains("must stand above the section"), "{below_peers}");
     let missing = read("data = \"d\"", &[]).expect_err("the node is missing");
     assert_eq!(missing, "node.toml lacks the setting `node`: add it, or set QUORATE_NODE");
-    let variable = read(LEAST, &[("QUORATE_NODE", "db-0")]).expect_err("it is no number");
+    let variable = read(LEAST, &[("QUORATE_NODE", "db")]).expect_err("it is no number");
     assert!(variable.starts_with("QUORATE_NODE: expected the number"), "{variable}");
 }
 

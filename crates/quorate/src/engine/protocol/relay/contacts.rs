@@ -202,10 +202,10 @@ impl Relay {
         for (node, failure) in &self.contacts.callers {
             let problem = PeerProblem { node: *node, reason: failure.reason.clone() };
             let is_resolved = match failure.reason {
-                // A new or emptied member is refused until this node has dialed it. It may vote
-                // before its first reply to a probe, so only its silence is a problem.
+                // A new or emptied member is refused until this node has dialed it. If it is
+                // silent, that is reported instead.
                 Reason::EmptyCaller if self.raft.membership().contains(*node) => {
-                    *node != self.config.node && !self.is_silent(*node)
+                    *node != self.config.node
                 }
                 Reason::EmptyCaller => self.is_responsive(*node),
                 // An empty node is called by the cluster that it is about to join.

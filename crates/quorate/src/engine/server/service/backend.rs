@@ -10,6 +10,7 @@ use crate::engine::config::NodeConfig;
 use crate::engine::node::dispatcher::Progress;
 use crate::engine::protocol::batch::Batch;
 use crate::engine::protocol::calls::{Answer, Call};
+use crate::engine::protocol::entry::Member;
 use crate::engine::server::files::Files;
 use crate::{Backup, BackupError, ClientError, ReadError, Status, StopError};
 
@@ -31,12 +32,15 @@ pub(crate) trait Backend: Send + Sync + 'static {
         client: SocketAddr,
     ) -> impl Future<Output = Result<Answer, ClientError>> + Send;
 
-    /// Refuses the addition or removal of `node` if that is bound to fail. Changes nothing.
-    fn check_change(
+    /// Applies a change that the record of the hosts has already.
+    fn apply_change(
         &self,
-        _node: NodeId,
-        _is_added: bool,
-    ) -> BoxFuture<'_, Result<(), ClientError>> {
+        member: Member,
+        is_forced: bool,
+    ) -> BoxFuture<'_, Result<(), ClientError>>;
+
+    /// Refuses the removal of `node` if even force could not help. Changes nothing.
+    fn check_removal(&self, _node: NodeId) -> BoxFuture<'_, Result<(), ClientError>> {
         Box::pin(async { Ok(()) })
     }
 
