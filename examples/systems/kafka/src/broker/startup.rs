@@ -40,6 +40,8 @@ pub(crate) struct Starting {
     host: Host,
     part: CustomPart,
     node: Node<Catalog>,
+    /// Whether the host has set the catalog aside because this broker was removed.
+    was_removed: bool,
     /// Set once the broker serves clients.
     serving: Arc<OnceLock<Arc<Broker>>>,
     tasks: JoinSet<()>,
@@ -63,7 +65,9 @@ impl Starting {
         let part = CustomPart::on(&host, PARTITIONS, PartitionsPart(Arc::clone(&serving))).await?;
         let node = open_catalog(&host).await?;
         let set_aside = data.join(CATALOG).join("set-aside-1");
-        if set_aside.exists() {
+        let is_set_aside = set_aside.exists();
+        let was_removed = is_set_aside && host.status().await.reason.as_deref() == Some(REMOVED);
+        if is_set_aside && !was_removed {
             // Only the catalog is rebuilt. The old partitions would still count as in sync.
             host.stop().await;
             return Err(old_copy(&data, &set_aside));
@@ -81,6 +85,7 @@ impl Starting {
             host,
             part,
             node,
+            was_removed,
             serving,
             tasks: JoinSet::new(),
         })
@@ -92,6 +97,11 @@ impl Starting {
         stop: impl Future<Output = ()>,
         hands_over: bool,
     ) -> Result<(), Failure> {
+        if self.was_removed {
+            self.host.stop().await;
+            return explain_stop(self.id, &self.data, Err(StopError::Removed));
+        }
+
         let node = self.node.clone();
         let id = self.id;
         let data = self.data.clone();
@@ -322,6 +332,8 @@ pub(crate) const CATALOG: &str = "catalog";
 
 const PARTITIONS: &str = "partitions";
 
+/// The reason that the host gives in its status.
+const REMOVED: &str = "this host was removed";
 const JOIN: &str = "start it with --join --bootstrap HOST:PORT";
 
 /// Room for the roster of the largest group.
