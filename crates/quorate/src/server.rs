@@ -191,7 +191,7 @@ struct Shared {
     proposing: tokio::sync::Mutex<()>,
     /// Wakes the task that finishes the changes in the record.
     wake_steps: tokio::sync::Notify,
-    /// What the change of each host has waited for when this host last looked.
+    /// The last known obstacle to each unfinished addition or removal of a host.
     obstacles: Mutex<BTreeMap<NodeId, String>>,
     /// Held during each step of a restore.
     staged: tokio::sync::Mutex<Staged>,

@@ -47,8 +47,11 @@ impl Shared {
 
         let mut counts: BTreeMap<u64, usize> = BTreeMap::new();
         for survey in view.surveys().filter(|survey| voters.contains(&survey.node)) {
-            let valid = survey.replicas.filter(|number| declared.check(*number).is_ok());
-            valid.into_iter().for_each(|number| *counts.entry(number).or_default() += 1);
+            if let Some(number) = survey.replicas
+                && declared.check(number).is_ok()
+            {
+                *counts.entry(number).or_default() += 1;
+            }
         }
         let majority = counts.into_iter().find(|(_, count)| 2 * count > voters.len());
         let majority = majority.map(|(number, _)| number);
