@@ -10,7 +10,7 @@
 # Run `quorate` in a pod of its own, with admin.pem, admin.key and the addresses poll-N.poll:7200.
 #
 # To scale, edit `replicas` in the ConfigMap and in the StatefulSet. To shrink without a pause, edit
-# the ConfigMap first, and the StatefulSet once `quorate status` exits with 0.
+# the ConfigMap first, and the StatefulSet once `quorate status` no longer lists the surplus pods.
 
 apiVersion: v1
 kind: ConfigMap

@@ -146,8 +146,8 @@ pub(crate) enum Command {
     /// Stop all nodes first. Writes that only the lost disks had are gone, and the former members
     /// cannot return with their data.
     ///
-    /// Run this at the survivor. Hosts with sagas or a participant also need it, with the survivor
-    /// in --from. With only --part, a single host accepts that these parts have lost data.
+    /// Run this at each host that is to continue, with the survivor in --from. With only --part, a
+    /// single host accepts that these parts have lost data.
     ///
     /// For a sharded cluster, this first prints which keys may lose writes. If several of its nodes
     /// have data, keep them running, and pass --online with the settings of a client.

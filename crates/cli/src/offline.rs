@@ -32,7 +32,7 @@ pub(crate) async fn recover(
     Host::builder(config).recover(survivor, &names(node))?;
     let mut text = format!("{id} recovers at its next start");
     if survivor.is_some() {
-        text += ". Start all hosts, the lost ones on empty directories";
+        text += ". Start the lost hosts on empty directories, or remove them with --force";
     }
     Ok(Report::good(text, json!({ "node": id })))
 }

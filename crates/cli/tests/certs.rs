@@ -43,6 +43,27 @@ async fn certificates_of_two_runs_work_together_and_give_their_rights() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn one_certificate_serves_all_nodes_and_makes_no_administrator() {
+    let site = Site::new();
+    site.succeed("certs --domain poll.example --out c").await;
+    let addresses = format!("addresses = {:?}\n", [site.client(1)]);
+    for name in ["node", "admin"] {
+        fs::write(site.path(&format!("{name}.toml")), addresses.clone() + &tls(name)).unwrap();
+    }
+    site.append("n1.toml", &tls("node"));
+    site.append("n2.toml", &tls("node"));
+    let nodes = [site.start_alone().await, site.start(2).await];
+
+    let add = format!("add 2 {}", site.peer(2));
+    for command in [&add, "backup stolen", "remove 1"] {
+        site.fail(&format!("{command} --config node.toml"), "lacks the right `admin`").await;
+    }
+    site.succeed(&format!("{add} --config admin.toml")).await;
+    assert_eq!(nodes[1].read(|words| words.0.join(" ")).await.unwrap(), "tea");
+    futures::join!(nodes[0].stop(), nodes[1].stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_that_is_shorter_than_ordered_is_named_and_can_be_renewed() {
     let site = Site::new();
     let order = "certs --domain poll.example --nodes 1 --out c";

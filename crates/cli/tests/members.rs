@@ -153,3 +153,12 @@ async fn mistakes_are_explained() {
         site.fail(&command, &format!("{key} overrides a file")).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_from_one_part_that_could_never_end_does_not_begin() {
+    let site = Site::new();
+    let node = site.start_alone().await;
+    site.fail("remove 1 --part main", "nothing has changed").await;
+    site.until("status", |ran| ran.code == Some(0)).await;
+    node.stop().await;
+}

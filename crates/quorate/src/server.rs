@@ -42,6 +42,7 @@ pub(crate) mod fuzzing;
 #[cfg(feature = "http")]
 mod http;
 mod init;
+mod introduction;
 mod metrics;
 mod migration;
 #[cfg(feature = "http")]
@@ -54,7 +55,6 @@ mod preamble;
 mod private;
 mod reconcile;
 mod record;
-mod rejoin;
 mod restore;
 mod root;
 mod router;

@@ -111,6 +111,20 @@ fn the_settings_beside_the_example_are_valid() {
 }
 
 #[test]
+fn the_settings_in_the_manifest_are_valid_and_take_ipv6() {
+    let (_, rest) = include_str!("../statefulset.yml").split_once("node.toml: |").unwrap();
+    let (settings, _) = rest.split_once("---").unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, format!("node = \"poll-4\"{settings}")).unwrap();
+
+    let config = quorate::Config::from_file(&file).unwrap();
+    assert_eq!(config.peers[&config.node], "poll-4.poll:7100");
+    for address in [config.listen, config.client_address, config.http_address] {
+        assert!(address.unwrap().starts_with("[::]:"));
+    }
+}
+
+#[test]
 fn the_alert_rules_fire_for_stopped_nodes_and_for_waiting_work() {
     let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/alerts.yml");
     match Command::new("promtool").args(["test", "rules", cases]).status() {

@@ -1,8 +1,12 @@
 //! Takes new members and their addresses from a `Cluster`.
 
+use std::collections::BTreeMap;
+use std::future::ready;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use parking_lot::Mutex;
 use quorate_core::{Certainty as _, NodeId, RequestError};
 use quorate_crdt::Timestamp;
 use quorate_membership::cluster::Changes;
@@ -12,6 +16,9 @@ use super::members::{self, Listing, Members};
 use super::{Replicated, service};
 use crate::server::{PartChange, Role};
 
+/// The latest address of each announced node that is yet to be added.
+type Unlisted = Mutex<BTreeMap<u64, String>>;
+
 impl Replicated {
     /// Adds each member of `cluster` that has also called this method, with the same
     /// [`Config::cluster`](crate::host::Config::cluster), until `cluster` is dropped. A new node
@@ -20,7 +27,8 @@ impl Replicated {
     ///
     /// A member that fails or leaves stays a member here, so ids must survive restarts. Use
     /// [`remove_member`](Self::remove_member) for one that is gone for good. Only
-    /// [`add_member`](Self::add_member) brings that one back.
+    /// [`add_member`](Self::add_member) brings that one back. While half of the members are down,
+    /// a new node waits.
     ///
     /// # Errors
     ///
@@ -43,20 +51,30 @@ impl Replicated {
         Ok(())
     }
 
-    async fn keep_following(self, own_key: String, mut changes: Changes) {
-        while let Some(change) = changes.next().await {
-            if let Change::Key { key, value: Some(announcement), .. } = change
-                && key == own_key
-                && let Ok(announcement) = str::from_utf8(&announcement)
-                && let Some((node, address)) = announcement.split_once(' ')
-                && let Ok(node) = node.parse::<u64>()
-            {
-                // The disk may be full, and the announcement comes only once.
-                while let Err(error) = self.list_announced(node, address).await
-                    && !error.is_permanent()
-                {
-                    self.pause(RETRY_INTERVAL).await;
-                }
+    /// An addition may wait for a majority, which a later announcement of a new address restores.
+    /// So each node has its own attempts.
+    async fn keep_following(self, own_key: String, changes: Changes) {
+        let unlisted = Unlisted::default();
+        let announcements = changes.filter_map(|change| ready(announcement_in(change, &own_key)));
+        let listing = announcements.for_each_concurrent(None, async |(node, address)| {
+            let has_attempts = unlisted.lock().insert(node, address).is_some();
+            if !has_attempts {
+                self.keep_listing(node, &unlisted).await;
+            }
+        });
+        listing.await;
+    }
+
+    /// Repeats the addition of `node` at its latest address, because an announcement comes once.
+    async fn keep_listing(&self, node: u64, unlisted: &Unlisted) {
+        loop {
+            let address = unlisted.lock()[&node].clone();
+            let outcome = self.list_announced(node, &address).await;
+            if outcome.is_err_and(|error| !error.is_permanent()) {
+                self.pause(RETRY_INTERVAL).await;
+            } else if unlisted.lock()[&node] == address {
+                unlisted.lock().remove(&node);
+                return;
             }
         }
     }
@@ -92,6 +110,17 @@ impl Replicated {
         let address = address.to_owned();
         let change = PartChange::Add { node: NodeId(node), address, role: Role::Voter };
         self.record_change(change, written).await
+    }
+}
+
+/// Returns the node and the address that `change` announces.
+fn announcement_in(change: Change, own_key: &str) -> Option<(u64, String)> {
+    match change {
+        Change::Key { key, value: Some(announcement), .. } if key == own_key => {
+            let (node, address) = str::from_utf8(&announcement).ok()?.split_once(' ')?;
+            Some((node.parse().ok()?, address.to_owned()))
+        }
+        _ => None,
     }
 }
 

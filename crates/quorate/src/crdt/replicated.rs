@@ -35,11 +35,10 @@ use crate::server::{Config, Host, PartChange, Removal, Role};
 /// # Members
 ///
 /// The members are the [peers](Config::peers) that have founded the cluster, and the nodes that
-/// were
-/// [added](Self::add_member). The list is stored and replicated like the values, and only
-/// [`remove_member`](Self::remove_member) shortens it. A member that is down may have writes that
-/// no other node has, so tombstones are kept until it returns. A node that has never had a peer
-/// also keeps its tombstones, in case it joins a group later.
+/// were [added](Self::add_member). Only [`remove_member`](Self::remove_member) shortens the list.
+/// Unlike a write, a change of the members needs a majority of them. A member that is down may have
+/// writes that no other node has, so tombstones are kept until it returns. A node that has never
+/// had a peer also keeps its tombstones, in case it joins a group later.
 ///
 /// # Examples
 ///
@@ -263,9 +262,9 @@ impl Replicated {
     ///
     /// # Errors
     ///
-    /// [`RequestError::Refused`] if the address is malformed, and as for [`Value::write`]. Without
-    /// a majority of the hosts, the call takes 10 s longer, and fails with `NotReady` if the hosts
-    /// have other parts too.
+    /// [`RequestError::Refused`] if the address is malformed, and as for [`Value::write`]. It
+    /// fails with `NotReady` after 10 s without a majority of the hosts. If most of them are gone
+    /// for good, run `quorate recover --hosts` at one that is left.
     pub async fn add_member(
         &self,
         node: NodeId,

@@ -149,7 +149,7 @@ impl Family<Combined, Callers> for ReplicaPart {
         }
         // Without a majority, the primary cannot take a lost backup out of the in-sync set.
         if roles.in_sync.iter().any(|node| status.unreachable.contains_key(node)) {
-            status.require_majority();
+            status.require_majority(&Vec::from_iter(view.roster.members.keys().copied()));
         }
     }
 

@@ -20,7 +20,8 @@ use quorate_replication::primary::Roles;
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Roster {
-    /// The number of changes so far. With an external authority, 1 after any change.
+    /// The number of changes so far, and far more after a recovery. With an external authority, 1
+    /// after any change.
     pub number: u64,
     /// The first value of the register.
     pub roles: Roles,

@@ -17,6 +17,7 @@ use super::status::View;
 use super::stores::Stores;
 use crate::replication::watch;
 use crate::running::{Boot, CoreConfig, Environment, Running};
+use crate::server::Recovery;
 use crate::server::config::name_with_ids;
 
 /// The settings that [`Replica::start_with`] lets its caller change.
@@ -224,6 +225,12 @@ fn build(
     let mut core = Combined::restore(replica, setup, roster, register_records, now)?;
     if environment.is_accepted_copy() {
         core.distrust_records();
+    }
+
+    let is_survivor = environment.part().recovery() == Some(Recovery::Survivor);
+    if is_survivor && authority == Authority::NewRegister {
+        // The lost members may have had later rosters, but far fewer than one in each millisecond.
+        core.continue_alone(environment.runtime().wall_millis());
     }
 
     let mut callers = Callers::new(settings, environment, log, &core);

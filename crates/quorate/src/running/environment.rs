@@ -419,6 +419,15 @@ impl Environment {
         _ = self.rejected_by();
         self.save_rejection();
 
+        // A peer that has stayed connected during its removal and its return keeps its directory.
+        for peer in self.part.hosts().into_keys().filter(|peer| self.tcp.is_connected(*peer)) {
+            if let Some(incarnation) = self.part.fresh_incarnation_of(peer)
+                && let Some(pins) = &mut self.gate.peers.lock().pins
+            {
+                pins.note_incarnation(peer, incarnation);
+            }
+        }
+
         // Save a clone, so that handshakes do not wait for the disk behind this lock.
         let Some(pins) = self.gate.peers.lock().pins.clone() else { return };
         let error = pins.save(directory).err();

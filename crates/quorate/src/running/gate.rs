@@ -29,12 +29,15 @@ use quorate_transport::tcp::Gate;
 use quorate_wal::data_dir::Run;
 
 use crate::running::pins::{Pin, Pins, Succession};
+use crate::server::{Part, WeakPart};
 
 #[derive(Debug)]
 pub(crate) struct PeerGate {
     node: NodeId,
     /// The protocol and the cluster, separated by a space.
     names: String,
+    /// `None` only in tests.
+    part: Option<WeakPart>,
     pub(crate) peers: Mutex<Peers>,
 }
 
@@ -85,8 +88,12 @@ struct Credentials {
 }
 
 impl PeerGate {
-    pub(crate) fn new(node: NodeId, protocol: &str, cluster: &str) -> Self {
-        Self { node, names: format!("{protocol} {cluster}"), peers: Mutex::default() }
+    pub(crate) fn new(node: NodeId, protocol: &str, cluster: &str, part: Option<WeakPart>) -> Self {
+        Self { node, names: format!("{protocol} {cluster}"), part, peers: Mutex::default() }
+    }
+
+    fn part(&self) -> Option<Part> {
+        self.part.as_ref()?.upgrade()
     }
 
     /// Parses the credentials of a peer. Returns `None` if they are malformed, or belong to another
@@ -165,6 +172,7 @@ impl Gate for PeerGate {
     }
 
     fn admits(&self, peer: NodeId, credentials: Option<Bytes>, is_dialed: bool) -> bool {
+        let incarnation = self.part().and_then(|part| part.fresh_incarnation_of(peer)).unwrap_or(0);
         let mut peers = self.peers.lock();
         if !is_dialed && peers.candidate == Some(peer) {
             return false;
@@ -191,7 +199,8 @@ impl Gate for PeerGate {
         }
 
         let is_by_age = peers.succession == Succession::ByAge;
-        let has_right_directory = peers.pins.as_mut().is_none_or(|pins| pins.admit(peer, pin));
+        let has_right_directory =
+            peers.pins.as_mut().is_none_or(|pins| pins.admit(peer, pin, incarnation));
         if !has_right_directory {
             peers.reject(peer, pin);
             peers.explain(peer, if is_by_age { FORMER_DIRECTORY } else { OTHER_DIRECTORY });
@@ -227,7 +236,8 @@ impl Gate for PeerGate {
     }
 
     fn is_newcomer(&self) -> bool {
-        self.peers.lock().is_newcomer
+        // A host that returns may have learned of its former removal on its new directory.
+        self.part().is_some_and(|part| part.is_renewed()) || self.peers.lock().is_newcomer
     }
 
     fn expects_newcomer(&self, peer: NodeId) -> bool {
@@ -266,7 +276,7 @@ mod tests {
     #[test]
     fn credentials_keep_their_format() {
         let directory = tempfile::tempdir().unwrap();
-        let sender = PeerGate::new(NodeId(1), "notes", "shop");
+        let sender = PeerGate::new(NodeId(1), "notes", "shop", None);
         sender.peers.lock().pins =
             Some(Pins::read(&directory.path().into(), NodeId(1), SENDER).unwrap());
         sender.peers.lock().reject(NodeId(2), RECEIVER);
@@ -294,7 +304,8 @@ mod tests {
 
     /// Returns whether the sender rejects the receiver, and its latest time.
     fn read(credentials: &[u8]) -> (bool, Option<u64>) {
-        let found = PeerGate::new(NodeId(2), "notes", "shop").read(credentials, RECEIVER).unwrap();
+        let found =
+            PeerGate::new(NodeId(2), "notes", "shop", None).read(credentials, RECEIVER).unwrap();
         assert_eq!(found.pin, SENDER);
         (found.rejects_this_node, found.latest_millis)
     }

@@ -25,7 +25,8 @@ pub fn listen(
     settings.cluster = HELLO_NUMBER;
     let settings = config.part.security().secure(settings);
 
-    let gate = Arc::new(PeerGate::new(config.node, protocol, &config.cluster));
+    let part = Some(config.part.downgrade());
+    let gate = Arc::new(PeerGate::new(config.node, protocol, &config.cluster, part));
     if config.has_trials {
         let binary = config.program.unwrap_or_else(|| own_program(&runtime));
         gate.peers.lock().own_binary = Some(binary);

@@ -153,10 +153,12 @@ impl<P, A> Running<P, A> {
 }
 
 impl PartStatus {
-    /// Makes the part unready unless it is connected to a majority of its members.
-    #[doc(hidden)]
-    pub fn require_majority(&mut self) {
-        if 2 * self.unreachable.len() >= self.members.len() {
+    /// Makes the part unready unless it is connected to a majority of its `members`. Its peers may
+    /// include further nodes from the settings.
+    #[cfg(any(feature = "consensus", feature = "replication"))]
+    pub(crate) fn require_majority(&mut self, members: &[NodeId]) {
+        let silent = members.iter().filter(|node| self.unreachable.contains_key(node));
+        if 2 * silent.count() >= members.len() {
             self.set_unready("it cannot reach a majority of its members");
         }
     }

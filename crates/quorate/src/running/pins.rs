@@ -3,10 +3,11 @@
 //! A node that returns with a different directory has forgotten its promises, so `gate.rs` rejects
 //! it. A *pin* identifies a directory by a random number and by the time at which it was accepted.
 //!
-//! The file `PEERS` has a line for each node, including this one, with three decimal numbers:
+//! The file `PEERS` has a line for each node, including this one, with decimal numbers:
 //!
 //! ```text
 //! id | number of its directory | time at which it was accepted in ms since 1970, or 0
+//!    | incarnation of the node, unless it is 0
 //! ```
 
 use std::collections::BTreeMap;
@@ -19,12 +20,15 @@ use quorate_wal::data_dir::{DataDir, Place};
 ///
 /// # Invariants
 ///
-/// - The pin of a peer is replaced only by one that was accepted later.
+/// - The pin of a peer is replaced only by one that was accepted later, or when the peer returns
+///   after a removal.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Pins {
     node: NodeId,
     /// Always contains `node`.
     all: BTreeMap<NodeId, Pin>,
+    /// The incarnation in which each peer was last seen with its pin. Missing means 0.
+    incarnations: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -50,23 +54,39 @@ impl Pins {
     /// number, and takes the later of the two times.
     pub(crate) fn read(directory: &Place, node: NodeId, new: Pin) -> io::Result<Self> {
         let bytes = open(directory)?.read(FILE)?.unwrap_or_default();
-        let all: Option<BTreeMap<_, _>> =
-            String::from_utf8_lossy(&bytes).lines().map(parse_line).collect();
-        let mut all = all.ok_or_else(|| io::Error::other(CORRUPT))?;
+        let mut all = BTreeMap::new();
+        let mut incarnations = BTreeMap::new();
+        for line in String::from_utf8_lossy(&bytes).lines() {
+            let Line { node, pin, incarnation } =
+                Line::parse(line).ok_or_else(|| io::Error::other(CORRUPT))?;
+            all.insert(node, pin);
+            incarnations.insert(node, incarnation);
+        }
 
         let own = all.entry(node).or_insert(new);
         own.accepted_at_millis = own.accepted_at_millis.max(new.accepted_at_millis);
-        Ok(Self { node, all })
+        Ok(Self { node, all, incarnations })
     }
 
-    /// Returns whether `peer` may use the directory `pin`. Stores the pin if it is the first or a
-    /// later one.
-    pub(crate) fn admit(&mut self, peer: NodeId, pin: Pin) -> bool {
+    /// Returns whether `peer` may use the directory `pin`. Stores the pin if it is a later one, or
+    /// the first in this `incarnation` of the peer.
+    pub(crate) fn admit(&mut self, peer: NodeId, pin: Pin, incarnation: u64) -> bool {
+        if self.note_incarnation(peer, incarnation) {
+            self.all.remove(&peer);
+        }
         let known = self.all.entry(peer).or_insert(pin);
         if pin.accepted_at_millis > known.accepted_at_millis {
             *known = pin;
         }
         known.number == pin.number
+    }
+
+    /// Notes that `peer` has its pinned directory in `incarnation`. Returns whether that is news.
+    pub(crate) fn note_incarnation(&mut self, peer: NodeId, incarnation: u64) -> bool {
+        let known = self.incarnations.entry(peer).or_default();
+        let is_later = incarnation > *known;
+        *known = incarnation.max(*known);
+        is_later
     }
 
     /// Moves the time of this node's pin past `millis`.
@@ -87,7 +107,11 @@ impl Pins {
     /// Writes the file only if it has changed, so that a node can restart on a full disk.
     pub(crate) fn save(&self, directory: &Place) -> io::Result<()> {
         let line = |(node, pin): (&NodeId, &Pin)| {
-            format!("{} {} {}\n", node.0, pin.number, pin.accepted_at_millis)
+            let numbers = format!("{} {} {}", node.0, pin.number, pin.accepted_at_millis);
+            match self.incarnations.get(node) {
+                None | Some(0) => format!("{numbers}\n"),
+                Some(incarnation) => format!("{numbers} {incarnation}\n"),
+            }
         };
         let text: String = self.all.iter().map(line).collect();
 
@@ -103,11 +127,24 @@ fn open(directory: &Place) -> io::Result<DataDir> {
     DataDir::find(directory)?.ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
-fn parse_line(line: &str) -> Option<(NodeId, Pin)> {
-    let numbers: Option<Vec<u64>> = line.split_whitespace().map(|word| word.parse().ok()).collect();
-    // Reject extra columns from a newer version, because the next `save` would drop them.
-    let [node, number, accepted_at_millis] = numbers?.try_into().ok()?;
-    Some((NodeId(node), Pin { number, accepted_at_millis }))
+struct Line {
+    node: NodeId,
+    pin: Pin,
+    incarnation: u64,
+}
+
+impl Line {
+    fn parse(line: &str) -> Option<Self> {
+        let numbers: Option<Vec<u64>> =
+            line.split_whitespace().map(|word| word.parse().ok()).collect();
+        let mut numbers = numbers?;
+        if numbers.len() == 3 {
+            numbers.push(0);
+        }
+        // Reject extra columns from a newer version, because the next `save` would drop them.
+        let [node, number, accepted_at_millis, incarnation] = numbers.try_into().ok()?;
+        Some(Self { node: NodeId(node), pin: Pin { number, accepted_at_millis }, incarnation })
+    }
 }
 
 pub(crate) const FILE: &str = quorate_transport::directory::PEERS_FILE;
@@ -129,11 +166,16 @@ mod tests {
         fs::write(&path, "1 7 0\n2 9 5\n").unwrap();
         let mut pins = read().unwrap();
         assert_eq!(pins.all[&NodeId(2)], Pin { number: 9, accepted_at_millis: 5 });
-        assert!(pins.admit(NodeId(3), Pin { number: 8, accepted_at_millis: 4 }));
+        assert!(pins.admit(NodeId(3), Pin { number: 8, accepted_at_millis: 4 }, 1));
         pins.save(&directory.path().into()).unwrap();
-        assert_eq!(fs::read_to_string(&path).unwrap(), "1 7 0\n2 9 5\n3 8 4\n");
+        assert_eq!(fs::read_to_string(&path).unwrap(), "1 7 0\n2 9 5\n3 8 4 1\n");
 
-        fs::write(&path, "1 7 0 6\n").unwrap();
+        // Only the first directory after a return replaces a pin.
+        let other = Pin { number: 6, accepted_at_millis: 0 };
+        assert!(!read().unwrap().admit(NodeId(3), other, 1));
+        assert!(read().unwrap().admit(NodeId(3), other, 2));
+
+        fs::write(&path, "1 7 0 6 1\n").unwrap();
         assert_eq!(read().unwrap_err().to_string(), CORRUPT);
     }
 }

@@ -149,7 +149,7 @@ impl Shared {
                     encode(&self.change(change, role, &selection).await?)
                 }
                 Request::Retire { part } => encode(&self.retire(&part).await?),
-                Request::Propose { record } => encode(&self.propose_record(&record).await),
+                Request::Propose { record } => encode(&self.run_ballot(&record).await),
                 Request::Inquire { inquiry } => encode(&List(self.answer_inquiry(&inquiry).await?)),
 
                 Request::Backup { selection } => {

@@ -115,7 +115,12 @@ impl View {
     /// Returns whether any reachable host lists the part.
     pub(super) fn has_existed(&self, name: &str, kind: &Kind) -> bool {
         let key = key_of(name, kind, self.own.node);
-        self.surveys().any(|survey| survey.catalog.parts.contains_key(&key))
+        // A peer that has missed the removal of this host still lists its former local parts.
+        let incarnation = |it: &Survey| it.catalog.record().incarnation_of(name, self.own.node);
+        let is_current = |it: &&Survey| {
+            kind.members != Members::Local || incarnation(it) >= incarnation(&self.own)
+        };
+        self.surveys().filter(is_current).any(|survey| survey.catalog.parts.contains_key(&key))
     }
 
     /// Returns what each host remembers of a local part's progress. See `claims.rs`.

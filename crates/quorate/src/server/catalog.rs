@@ -1,9 +1,9 @@
 //! The catalog: the identity of a cluster, its record, and the parts that have ever run in it.
 //!
-//! The list of parts lets a host tell a new part from one that has lost its data. It only grows, so
-//! unlike the record it needs no agreement. Each host keeps a copy of the catalog in the file
+//! The list of parts lets a host tell a new part from one that has lost its data. Only the record
+//! takes a part off this list, so it needs no agreement. Each host keeps a copy of the catalog in the file
 //! `host.catalog`, and merges the copies of its peers into it. A *local* part runs separately at
-//! each host, without peers, and is listed once for each host.
+//! each host, without peers, and is listed once for each host, until that host is removed.
 //!
 //! ```text
 //! quorate-catalog 2
@@ -126,7 +126,7 @@ impl Catalog {
     pub(super) fn found_with(&mut self, identity: u64, hosts: &BTreeMap<NodeId, String>) {
         self.found(identity);
         self.agreement.overrule(|record| {
-            record.found(hosts, true);
+            record.insert_founders(hosts, true);
             record.version.number = 1;
         });
     }
@@ -140,12 +140,25 @@ impl Catalog {
         self.identity = self.identity.or(other.identity);
         self.is_version_1 = false;
         self.joined.extend(&other.joined);
+        let former = self.record().clone();
+        self.agreement.merge(&other.agreement);
+        self.drop_parts_of_removed_hosts(&former);
+
         for (key, members) in &other.parts {
-            self.parts.entry(key.clone()).or_insert_with(|| members.clone());
+            if !was_removed_between(key, other.record(), self.record()) {
+                self.parts.entry(key.clone()).or_insert_with(|| members.clone());
+            }
         }
         self.limited.extend(other.limited.iter().cloned());
-        self.agreement.merge(&other.agreement);
         self.drop_retired_parts();
+    }
+
+    /// Forgets the local parts of the hosts that were removed since the record `former`. Such a host
+    /// may then return on an empty directory.
+    pub(super) fn drop_parts_of_removed_hosts(&mut self, former: &Record) {
+        let record = &self.agreement.record;
+        self.parts.retain(|key, _| !was_removed_between(key, former, record));
+        self.claims.retain(|key, _| !was_removed_between(key, former, record));
     }
 
     pub(super) fn drop_retired_parts(&mut self) {
@@ -176,10 +189,9 @@ impl Catalog {
     }
 
     pub(super) fn local_parts(&self) -> impl Iterator<Item = LocalPart<'_>> {
-        self.parts.keys().filter_map(|key| {
-            let (name, node) = key.split_once('@')?;
-            Some(LocalPart { key, name, node: NodeId(node.parse().ok()?) })
-        })
+        self.parts
+            .keys()
+            .filter_map(|key| Some(LocalPart { key, name: name_of(key), node: host_of(key)? }))
     }
 
     /// Returns whether `node` has left the part `name` since its directory was made. This must be
@@ -188,6 +200,13 @@ impl Catalog {
         self.incarnations
             .get(name)
             .is_some_and(|own| *own < self.record().incarnation_of(name, node))
+    }
+
+    /// Returns whether the part `name` is limited to other hosts than `node`.
+    pub(super) fn excludes(&self, name: &str, node: NodeId) -> bool {
+        self.limited.contains(name)
+            && self.parts.get(name).is_some_and(|founders| !founders.contains(&node))
+            && self.record().place_of(name, node).wish.is_none()
     }
 
     /// Returns the names of all parts. That of a local part occurs once for each host.
@@ -254,6 +273,18 @@ pub(super) fn key_of(name: &str, kind: &Kind, node: NodeId) -> String {
 
 fn name_of(key: &str) -> &str {
     key.split_once('@').map_or(key, |(name, _)| name)
+}
+
+/// Returns the host of a local part.
+fn host_of(key: &str) -> Option<NodeId> {
+    key.split_once('@')?.1.parse().ok().map(NodeId)
+}
+
+/// Returns whether `key` is a local part whose host was removed between two records.
+fn was_removed_between(key: &str, earlier: &Record, later: &Record) -> bool {
+    let Some(node) = host_of(key) else { return false };
+    let incarnation = |record: &Record| record.hosts.get(&node).map_or(0, |it| it.incarnation);
+    incarnation(earlier) < incarnation(later)
 }
 
 fn is_key(key: &str) -> bool {

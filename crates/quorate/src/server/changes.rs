@@ -234,14 +234,19 @@ impl Shared {
         removal: Removal,
         parts: &BTreeSet<String>,
     ) -> Result<Record, String> {
+        // Such a removal has no stage in which it can be canceled, so check before it begins.
+        for name in parts {
+            let checked = self.wait_until_dispensable(node, name, removal).await;
+            checked
+                .map_err(|obstacle| format!("{node} stays, and nothing has changed: {obstacle}"))?;
+        }
+
         let leave = |record: &mut Record| {
             if !record.lists(node) {
                 return Err(format!("{node} is not a host"));
             }
             for name in parts {
-                let wish = &mut record.place_mut(name, node).wish;
-                // `In < Leaving < Gone`, so a repeat takes no step back.
-                *wish = (*wish).max(Some(Wish::Leaving(removal)));
+                record.leave_part(name, node, removal);
             }
             Ok(())
         };
@@ -249,6 +254,30 @@ impl Shared {
         self.watch(node).await.map_err(|obstacle| {
             format!("the removal of {node} continues once this is fixed: {obstacle}")
         })
+    }
+
+    /// Waits until the part `name` can do without `node`. Fails with an objection that has lasted.
+    async fn wait_until_dispensable(
+        self: &Arc<Self>,
+        node: NodeId,
+        name: &str,
+        removal: Removal,
+    ) -> Result<(), String> {
+        let runtime = &self.context.runtime;
+        let deadline = runtime.now() + BLOCKED_WITHIN;
+        loop {
+            let record = self.read_record().await?;
+            let has_begun =
+                matches!(record.wish_of(name, node), Some(Wish::Leaving(_) | Wish::Gone));
+            if has_begun || !record.lists(node) {
+                return Ok(());
+            }
+            match self.find_losses(&record, node, Some(name)).await.check(removal) {
+                Ok(()) => return Ok(()),
+                Err(it) if it.is_final || runtime.now() >= deadline => return Err(it.text),
+                Err(_) => runtime.sleep(POLL_INTERVAL).await,
+            }
+        }
     }
 
     /// Waits until `node` has no unfinished change. Fails with an obstacle that has lasted.

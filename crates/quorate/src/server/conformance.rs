@@ -147,13 +147,13 @@ fn answers_keep_their_bytes() {
     let silent = [&b"\x01"[..], &item(&[THREE, b"\x04down"])].concat();
     let head = b"\x01p\x01k\x01\0\x04busy\x04lead\x01\x08";
     let part = item(&[head, TWO, &silent, b"\x01\x02\x01w\x01\x08", THREE, b"\x01\x01o\0\x01"]);
-    let tail = b"\x01\x02\x01u\x01r\0\x01\x02\x01l";
+    let tail = b"\x01\x02\x01u\x01r\x01\0\x01\x02\x01l";
     let host = item(&[TWO, THREE, b"\0\0", &silent, b"\0", TWO, b"\x01", &part, tail]);
     let Statuses(statuses) = read(&[b"\x01", &host, &silent]);
     let status = statuses[&NodeId(2)].as_ref().unwrap();
     assert!(status.to_string().ends_with("; n3: down\np: busy; lead; n3: down; w"), "{status}");
     assert!(status.parts[0].is_live && status.identity == Some(3) && status.refused == 2);
-    assert!(status.parts[0].awaits_upgrade && status.losses == ["l"]);
+    assert!(status.parts[0].awaits_upgrade && status.is_removed && status.losses == ["l"]);
 
     let risk = Risk::Loss("x".into());
     let statement = Statement { part: "p".into(), rule: Members::Local, risk };

@@ -75,7 +75,7 @@ impl View {
                 // The members of old parts may differ from the hosts on purpose.
                 let joins_all = catalog.awaits_new_identity();
                 catalog.found(old.identity.unwrap_or(new_identity));
-                catalog.agreement.record.found(&old.members, joins_all);
+                catalog.agreement.record.insert_founders(&old.members, joins_all);
             } else if self.founds_itself() {
                 catalog.found_with(new_identity, peers);
             } else {

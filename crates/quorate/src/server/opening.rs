@@ -337,12 +337,13 @@ impl Plan {
         let file = PartFile { is_held: true, ..part.active_file() };
         let place = part.place();
         let directory = DataDir::create(&place).map_err(failed(&place))?;
-        // A local-first part keeps its files, because it has acknowledged writes while it was held.
-        let is_stale = |former: PartFile| former != file && !self.kind.is_local_first;
+        // The handle may have stored what an earlier held start guessed: other members, or, as the
+        // only founder without a peer, that it is complete. A local-first part keeps its files,
+        // because it has acknowledged writes while it was held.
         if let Stored::Held(former) = stored
-            && is_stale(former)
+            && (former != file || self.kind.names_founders)
+            && !self.kind.is_local_first
         {
-            // An earlier held start guessed other members, and the handle has stored them.
             directory.set_aside(|_| true).map_err(failed(&place))?;
         }
         file.save(&place).map_err(failed(&place))

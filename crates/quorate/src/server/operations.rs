@@ -182,7 +182,8 @@ pub trait Operations: Send + Sync + 'static {
     /// would still be lost. After `Safe`, the part must take no such work while the host drains.
     fn drain(&self) -> BoxFuture<'_, Risk>;
 
-    /// Returns what would be lost without another host. The flag says that its `drain` was `Safe`.
+    /// Returns what would be lost without `node`. The flag says that its `drain` was `Safe`. Only a
+    /// part with fixed members is asked about its own host.
     fn loss_without(&self, node: NodeId, has_drained: bool) -> BoxFuture<'_, Risk>;
 
     /// Returns the cluster of the part, or `None` if the part has stopped or has no peers.

@@ -151,6 +151,21 @@ impl Part {
         self.0.host.hosts().into_iter().filter(|node| !self.is_dropping(*node)).collect()
     }
 
+    /// Returns the incarnation of the host `node`, unless its last removal has given up data of this
+    /// part. The host then owes nothing to the directories of its earlier incarnations.
+    pub(crate) fn fresh_incarnation_of(&self, node: NodeId) -> Option<u64> {
+        let catalog = self.0.host.catalog.lock();
+        let entry = catalog.record().hosts.get(&node)?;
+        let is_fresh = catalog.record().lists(node) && !entry.losses.contains_key(self.name());
+        is_fresh.then_some(entry.incarnation)
+    }
+
+    /// Returns whether this directory was made after the last removal of this host from the part.
+    pub(crate) fn is_renewed(&self) -> bool {
+        let incarnation = self.0.host.catalog.lock().incarnations.get(self.name()).copied();
+        incarnation.is_some_and(|number| number > 0) && !self.is_outdated()
+    }
+
     /// Returns whether this host has left the part since it got this directory.
     pub(super) fn is_outdated(&self) -> bool {
         self.0.host.catalog.lock().is_outdated(self.name(), self.node())
@@ -161,8 +176,12 @@ impl Part {
         if self.0.hold.cause() == Some(Cause::Restart) {
             return self.0.hold.reason();
         }
-        let has_returned = self.is_outdated() && self.wish_for(self.node()) != Some(Wish::Gone);
-        has_returned.then(|| RETURNS_EMPTY.to_owned())
+        self.was_added_again().then(|| RETURNS_EMPTY.to_owned())
+    }
+
+    /// Returns whether this host has left the part, and is to return, but still has its old files.
+    pub(super) fn was_added_again(&self) -> bool {
+        self.is_outdated() && self.wish_for(self.node()) != Some(Wish::Gone)
     }
 
     /// Returns the address of a present or removed host.

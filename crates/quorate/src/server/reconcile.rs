@@ -12,21 +12,25 @@ use quorate_core::Runtime as _;
 
 use super::bootstrap::{Cause, Decision, View};
 use super::catalog::{Catalog, key_of};
-use super::{Part, Shared};
+use super::{Members, Part, Shared};
 
 impl Shared {
     /// Merges the peers' catalogs into this host's, and releases the parts that may start. A
     /// failure becomes a warning, and is retried after the next survey.
     pub(super) async fn reconcile(self: &Arc<Self>) {
         self.check_refusals();
-        self.follow_restore().await;
 
         let host = Arc::clone(self);
         let written = self.write_exclusively(async move {
+            let view = host.view();
+            if host.follow_restore(&view).await {
+                return Ok(());
+            }
+
             // Continue after an error, so that one full disk does not block the other parts.
             let new_identity = host.context.runtime.random().max(1);
             let mut outcome =
-                match host.view().next_catalog(new_identity, &host.context.configured_hosts()) {
+                match view.next_catalog(new_identity, &host.context.configured_hosts()) {
                     Some(catalog) => host.save_catalog(catalog).await,
                     None => Ok(()),
                 };
@@ -61,7 +65,9 @@ impl Shared {
         let host = Arc::clone(self);
         let written = self.write_exclusively(async move {
             let mut catalog = host.context.catalog.lock().clone();
+            let former = catalog.record().clone();
             let result = edit(&mut catalog);
+            catalog.drop_parts_of_removed_hosts(&former);
             host.save_catalog(catalog).await.map(|()| result)
         });
         written.await
@@ -170,6 +176,10 @@ impl Shared {
 
 impl Part {
     fn list_in(&self, catalog: &mut Catalog) {
+        if self.0.kind.members == Members::Local && catalog.record().has_removed(self.node()) {
+            return;
+        }
+
         let name = self.name();
         let key = key_of(name, &self.0.kind, self.node());
         let is_new = catalog.parts.insert(key, self.members().clone()).is_none();

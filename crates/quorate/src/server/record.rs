@@ -9,8 +9,9 @@
 //!                +-------------------------------- add ----------------------------------+
 //! ```
 //!
-//! A joining host can drain too. This module only edits a record, and performs no I/O. The hosts
-//! agree on each version (`record/agreement.rs`), and `changes.rs` carries the changes out.
+//! Draining is not a `Stage`: a member or a joining host drains while its `removal` is set. This
+//! module only edits a record, and performs no I/O. The hosts agree on each version
+//! (`record/agreement.rs`), and `changes.rs` carries the changes out.
 
 mod agreement;
 #[cfg(test)]
@@ -35,22 +36,24 @@ pub(super) struct Record {
     pub(super) version: Version,
     pub(super) hosts: BTreeMap<NodeId, HostEntry>,
     /// The changes that concern only one part, by its name and the host.
-    pub(super) places: BTreeMap<(String, NodeId), Place>,
+    pub(super) places: BTreeMap<(String, NodeId), PartEntry>,
     /// The names of the retired parts.
     pub(super) retired: BTreeSet<String>,
     /// The declared number of hosts, once a majority has reported it.
     pub(super) replicas: Option<u64>,
 }
 
-/// A recovered record is later than any that the former majority may still write.
+/// The position of a record in the history of its cluster. A recovered record is later than any
+/// that the former majority may still write.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) struct Version {
     pub(super) recoveries: u64,
-    /// 0 while the hosts only have the members of their old data.
+    /// 0 for a record that was built from the members in the data of release 0.1, or in a backup.
     pub(super) number: u64,
 }
 
-/// Two records with the number 0 keep the greater entry, so the order of the fields matters.
+/// The state of one host. A merge of two records with the number 0 keeps the greater entry, so the
+/// order of the fields matters.
 #[derive(Clone, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) struct HostEntry {
     /// 0 for a first member. Each addition, removal and new address increments it.
@@ -97,18 +100,21 @@ pub(crate) enum Removal {
 
 /// The place of one host in one part.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) struct Place {
+pub(super) struct PartEntry {
     /// Overrides the entry of the host, until that host leaves.
     pub(super) wish: Option<Wish>,
     /// The number of completed removals from only this part.
     pub(super) removals: u64,
 }
 
-/// The membership toward which a part changes.
+/// The membership toward which a part changes. A removal only moves it to a greater value.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Wish {
+    /// The part adds the host, or keeps it.
     In(Role),
+    /// The part drops the host. If only this part does, it first checks for losses.
     Leaving(Removal),
+    /// The removal has ended. A copy that has missed it drops the host without a check.
     Gone,
 }
 
@@ -123,8 +129,8 @@ pub(super) struct Addition {
 }
 
 impl Record {
-    /// Lists those of the first `hosts` that the record lacks.
-    pub(super) fn found(&mut self, hosts: &BTreeMap<NodeId, String>, joins_all: bool) {
+    /// Inserts each of the first `hosts` that has no entry yet.
+    pub(super) fn insert_founders(&mut self, hosts: &BTreeMap<NodeId, String>, joins_all: bool) {
         for (node, address) in hosts {
             let address = one_word(address);
             let entry = HostEntry { address, joins_all, ..HostEntry::default() };
@@ -135,39 +141,21 @@ impl Record {
     /// Begins an addition. For a draining host, this cancels the removal.
     pub(super) fn add(&mut self, addition: &Addition) -> Result<(), String> {
         let Addition { node, role, ref address, ref parts } = *addition;
-        let is_selected = |name: &String| parts.is_empty() || parts.contains(name);
-        let is_leaving = |((name, host), place): (&(String, NodeId), &Place)| {
-            *host == node && is_selected(name) && matches!(place.wish, Some(Wish::Leaving(_)))
-        };
-        if self.stage_of(node) == Some(Stage::Leaving) || self.places.iter().any(is_leaving) {
+        let is_selected = |name: &str| parts.is_empty() || parts.contains(name);
+        let leaves_part =
+            self.leaving_places().any(|(name, host, _)| host == node && is_selected(name));
+        if self.stage_of(node) == Some(Stage::Leaving) || leaves_part {
             return Err(format!("{node} is being removed: add it again once that has ended"));
         }
 
-        let is_new = !self.lists(node);
-        let entry = self.hosts.entry(node).or_default();
-        let address = one_word(address);
-        if is_new || entry.address != address {
-            entry.changes = entry.changes.saturating_add(1);
-            entry.address = address;
+        self.insert_host(node, address, role);
+        if parts.is_empty() {
+            return self.add_to_all_parts(node, role);
         }
-        entry.removal = None;
-        if is_new {
-            entry.stage = Stage::Joining;
-            entry.role = role;
-            entry.joins_all = false;
-        }
-
         for name in parts {
             self.place_mut(name, node).wish = Some(Wish::In(role));
         }
-        if !parts.is_empty() {
-            return Ok(());
-        }
-        for (_, place) in self.places.iter_mut().filter(|((_, host), _)| *host == node) {
-            place.wish = matches!(place.wish, Some(Wish::In(_))).then_some(Wish::In(role));
-        }
-        self.hosts.entry(node).or_default().joins_all = true;
-        self.set_role(node, role)
+        Ok(())
     }
 
     /// A reader that becomes a voter joins again, so that it votes only once it can.
@@ -181,6 +169,13 @@ impl Record {
         }
         entry.role = role;
         Ok(())
+    }
+
+    /// Lets `node` leave only the part `name`.
+    pub(super) fn leave_part(&mut self, name: &str, node: NodeId, removal: Removal) {
+        let wish = &mut self.place_mut(name, node).wish;
+        // `In < Leaving < Gone`, so a repeat takes no step back.
+        *wish = (*wish).max(Some(Wish::Leaving(removal)));
     }
 
     pub(super) fn finish_joining(&mut self, node: NodeId) {
@@ -221,11 +216,12 @@ impl Record {
         losses: BTreeMap<String, String>,
     ) -> Result<(), String> {
         self.check_other_voter(node)?;
-        let other = self.hosts.iter().find(|(_, entry)| entry.stage == Stage::Leaving);
-        let other = other.map(|(other, _)| *other);
+        let is_leaving = |other: &NodeId| self.stage_of(*other) == Some(Stage::Leaving);
+        let already_leaving = self.hosts.keys().copied().find(is_leaving);
         let Some(entry) = self.hosts.get_mut(&node) else { return Ok(()) };
 
-        match (entry.removal, other) {
+        match (entry.removal, already_leaving) {
+            // The removal has been canceled.
             (None, _) => return Ok(()),
             (Some(Removal::Safe), _) if !losses.is_empty() => return Err(describe(&losses)),
             (Some(Removal::Safe), Some(other)) => return Err(format!("{other} must leave first")),
@@ -242,17 +238,18 @@ impl Record {
         entry.incarnation = entry.incarnation.saturating_add(1);
         entry.stage = Stage::Removed;
         entry.removal = None;
-        for (_, place) in self.places.iter_mut().filter(|((_, host), _)| *host == node) {
+        for place in self.places_mut(node) {
             place.wish = None;
         }
     }
 
-    /// Notes that the part `name` has dropped `node`. Without other parts, the host is removed too.
+    /// Notes that the part `name` has dropped `node`. If the cluster has no other part, this also
+    /// removes the host.
     pub(super) fn finish_leaving_part(&mut self, name: &str, node: NodeId, is_sole_part: bool) {
         if !matches!(self.wish_of(name, node), Some(Wish::Leaving(_))) {
             return;
         }
-        if is_sole_part && self.check_other_voter(node).is_ok() {
+        if is_sole_part && !self.is_last_voter(node) {
             return self.finish_removal(node);
         }
         let place = self.place_mut(name, node);
@@ -260,26 +257,31 @@ impl Record {
         place.removals = place.removals.saturating_add(1);
     }
 
-    /// Makes `survivor` the only voter. The other hosts join again, and with `regrows_parts` also
-    /// those parts that they had joined before the record existed.
+    /// Makes `survivor` the only voter. The other hosts join again. With `regrows_parts`, each host
+    /// without entries for single parts also joins all parts again.
     pub(super) fn recover(&mut self, survivor: NodeId, regrows_parts: bool) {
         self.version.recoveries = self.version.recoveries.saturating_add(1);
         self.version.number = self.version.number.saturating_add(1);
         for (node, entry) in self.hosts.iter_mut().filter(|(_, it)| it.stage == Stage::Member) {
             entry.stage = Stage::Joining;
-            entry.joins_all |= regrows_parts && self.places.keys().all(|(_, host)| host != node);
+            let has_places = self.places.keys().any(|(_, host)| host == node);
+            entry.joins_all |= regrows_parts && !has_places;
         }
 
         let entry = self.hosts.entry(survivor).or_default();
         entry.stage = Stage::Member;
         entry.role = Role::Voter;
         entry.removal = None;
-        for (_, place) in self.places.iter_mut().filter(|((_, host), _)| *host == survivor) {
-            place.wish = None;
+
+        // It may now have the only copy of each part that it is still in.
+        for place in self.places_mut(survivor) {
+            if let Some(Wish::In(_) | Wish::Leaving(_)) = place.wish {
+                place.wish = Some(Wish::In(Role::Voter));
+            }
         }
     }
 
-    pub(super) fn place_mut(&mut self, name: &str, node: NodeId) -> &mut Place {
+    pub(super) fn place_mut(&mut self, name: &str, node: NodeId) -> &mut PartEntry {
         self.places.entry((name.to_owned(), node)).or_default()
     }
 
@@ -302,7 +304,8 @@ impl Record {
         self.stage_of(node) == Some(Stage::Removed)
     }
 
-    /// Returns whether `node` must take no work of which it would have the only copy.
+    /// Returns whether `node` drains, leaves or has been removed. It then takes no work of which it
+    /// would have the only copy.
     pub(super) fn is_draining(&self, node: NodeId) -> bool {
         self.hosts.get(&node).is_some_and(|it| it.removal.is_some() || it.stage >= Stage::Leaving)
     }
@@ -323,15 +326,16 @@ impl Record {
             entry.removal.is_some() || matches!(entry.stage, Stage::Joining | Stage::Leaving)
         };
         let hosts = self.hosts.iter().filter(|(_, entry)| is_changing(entry));
-        let leaving_parts = self.leaving_places().map(|(_, node)| node);
+        let leaving_parts = self.leaving_places().map(|(_, node, _)| node);
         hosts.map(|(node, _)| *node).chain(leaving_parts).collect()
     }
 
     /// Returns the unfinished removals that concern only one part.
-    pub(super) fn leaving_places(&self) -> impl Iterator<Item = (&str, NodeId)> {
-        let places = self.places.iter();
-        let leaving = places.filter(|(_, place)| matches!(place.wish, Some(Wish::Leaving(_))));
-        leaving.map(|((name, node), _)| (name.as_str(), *node))
+    pub(super) fn leaving_places(&self) -> impl Iterator<Item = (&str, NodeId, Removal)> {
+        self.places.iter().filter_map(|((name, node), place)| match place.wish {
+            Some(Wish::Leaving(removal)) => Some((name.as_str(), *node, removal)),
+            _ => None,
+        })
     }
 
     /// Returns the wish for `node` in the part `name`, unless the defaults of that part decide.
@@ -358,12 +362,49 @@ impl Record {
             && self.wish_of(name, node) != Some(Wish::Gone)
     }
 
-    pub(super) fn place_of(&self, name: &str, node: NodeId) -> Place {
+    pub(super) fn place_of(&self, name: &str, node: NodeId) -> PartEntry {
         self.places.get(&(name.to_owned(), node)).copied().unwrap_or_default()
     }
 
+    /// Gives `node` an entry with `address`, and cancels its removal. A new host is joining.
+    fn insert_host(&mut self, node: NodeId, address: &str, role: Role) {
+        let is_new = !self.lists(node);
+        let entry = self.hosts.entry(node).or_default();
+        let address = one_word(address);
+        if is_new || entry.address != address {
+            entry.changes = entry.changes.saturating_add(1);
+            entry.address = address;
+        }
+        entry.removal = None;
+        if is_new {
+            entry.stage = Stage::Joining;
+            entry.role = role;
+            entry.joins_all = false;
+        }
+    }
+
+    fn add_to_all_parts(&mut self, node: NodeId, role: Role) -> Result<(), String> {
+        for place in self.places_mut(node) {
+            place.wish = match place.wish {
+                Some(Wish::In(_)) => Some(Wish::In(role)),
+                // Without a wish, the host returns to the part, unless that is limited to others.
+                Some(Wish::Leaving(_) | Wish::Gone) | None => None,
+            };
+        }
+        self.hosts.entry(node).or_default().joins_all = true;
+        self.set_role(node, role)
+    }
+
+    fn places_mut(&mut self, node: NodeId) -> impl Iterator<Item = &mut PartEntry> {
+        self.places.iter_mut().filter(move |((_, host), _)| *host == node).map(|(_, place)| place)
+    }
+
+    fn is_last_voter(&self, node: NodeId) -> bool {
+        self.voters() == [node].into()
+    }
+
     fn check_other_voter(&self, node: NodeId) -> Result<(), String> {
-        if self.voters() == [node].into() {
+        if self.is_last_voter(node) {
             return Err(format!("{node} is the last host that votes: add another one first"));
         }
         Ok(())

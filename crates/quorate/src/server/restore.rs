@@ -37,7 +37,7 @@ use super::record::Version;
 use super::root::HostDirectory;
 use crate::server::{AdminError, BackupInfo, Config, HostBuilder};
 
-pub(super) use self::online::{RestoreStep, Staged, resume_restore};
+pub(super) use self::online::{RestoreStep, Resumed, Staged, resume_restore};
 pub use self::resume::Recovery;
 pub(super) use self::resume::{Recoveries, import_restored, is_restore_unconfirmed, mark_recovery};
 
@@ -184,7 +184,7 @@ impl<R: Read + Seek> Verified<R> {
         } else if root.catalog.record().version == Version::default() {
             // Without a decided record, this host may have lost its votes on one.
             root.catalog.agreement.abstains = true;
-            root.catalog.agreement.record.found(&config.peers, false);
+            root.catalog.agreement.record.insert_founders(&config.peers, false);
         }
         let millis = online::millis_of(&outline.info);
         for name in outline.info.parts.keys() {

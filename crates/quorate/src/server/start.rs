@@ -25,7 +25,7 @@ use super::config::invalid;
 use super::context::{Context, failed};
 use super::disks::Disks;
 use super::dropped::{register, wait_for_dropped_hosts};
-use super::restore::{Recoveries, Staged, resume_restore};
+use super::restore::{Recoveries, Resumed, Staged, resume_restore};
 use super::root::HostDirectory;
 use super::router::{Callers, NO_ADDRESS, Router};
 use super::survey::Surveyor;
@@ -292,13 +292,14 @@ fn open_root(
     let place = root.files.place();
 
     let resumed = resume_restore(config, &disks, &mut root).map_err(std::io::Error::other);
-    let mut staged = resumed.map_err(failed(&place))?;
-    if staged == Staged::Committed {
-        // The catalog and the parts have changed.
-        drop(root);
-        root = HostDirectory::open(config, &disks)?;
-        staged = Staged::Nothing;
-    }
+    let staged = match resumed.map_err(failed(&place))? {
+        Resumed::Pending(staged) => staged,
+        Resumed::Restored => {
+            drop(root);
+            root = HostDirectory::open(config, &disks)?;
+            Staged::Nothing
+        }
+    };
     let recoveries = Recoveries::read(&root.files).map_err(failed(&place))?;
     Ok(OpenRoot { disks, root, recoveries, staged })
 }

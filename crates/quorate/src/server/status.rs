@@ -38,6 +38,8 @@ pub struct HostStatus {
     pub unopened: BTreeSet<String>,
     /// Why the host is not ready, whatever its parts say: it is joining, or has been removed.
     pub reason: Option<String>,
+    /// Whether the host was removed, and has not been added again. It can be switched off.
+    pub is_removed: bool,
     /// A line for each host whose addition or removal is unfinished, with what it waits for.
     pub changes: Vec<String>,
     /// A line for each removed host that was forced to give up data.
@@ -122,7 +124,12 @@ impl Shared {
         let context = &self.context;
         // Read this first, so that a part that opens concurrently appears in at least one list.
         let unopened = self.unopened_parts();
-        let parts = self.part_statuses(|_| true).await;
+        let mut parts = self.part_statuses(|_| true).await;
+        // The handles repeat the warnings of their host, for programs that have no `Host`.
+        let warnings = self.warnings(&parts);
+        for part in &mut parts {
+            part.warnings.retain(|warning| !warnings.contains(warning));
+        }
         let with_address = |node| Some((node, context.addresses_of(node).into_iter().next()?));
         let refused_by_admin =
             self.admin.lock().as_ref().map_or(0, |server| server.stats().refused);
@@ -140,11 +147,12 @@ impl Shared {
             address: context.address,
             hosts: hosts.into_iter().filter_map(with_address).collect(),
             unreachable,
-            warnings: self.warnings(&parts),
+            warnings,
             refused: context.router.refused() + refused_by_admin,
             parts,
             unopened,
             reason: self.why_unready(),
+            is_removed: record.has_removed(context.config.node),
             changes: record
                 .changing()
                 .iter()
@@ -219,6 +227,7 @@ impl Shared {
         let view = self.view();
         warnings.extend(view.why_not_established());
         warnings.extend(view.why_unknown());
+        warnings.extend(self.why_not_as_declared());
 
         // Compare the backups again, because some peers may have been down when the part started.
         for part in self.active_parts().iter().filter(|part| part.0.must_match_backup) {

@@ -41,7 +41,7 @@ impl StoppedHost {
         let stored = catalog.identity.or_else(|| old_data?.identity);
         catalog.found(stored.unwrap_or_else(|| runtime.random().max(1)));
         catalog.agreement.overrule(|record| {
-            record.found(&self.config.peers, true);
+            record.insert_founders(&self.config.peers, true);
             record.recover(self.config.node, true);
         });
 

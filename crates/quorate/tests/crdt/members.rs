@@ -54,7 +54,9 @@ async fn a_removed_member_stays_out_in_spite_of_old_configurations() {
     first.remove_member(NodeId(1)).await.expect_err("it is the node itself");
     first.remove_member(NodeId(9)).await.expect_err("it is unknown");
     first.add_member(NodeId(4), "localhost").await.expect_err("the port is missing");
+    let second = start(&site, 2, &[1, 2, 3]).await;
     first.remove_member(NodeId(3)).await.unwrap();
+    second.stop().await;
     add(&first, "cart", 1_u8).await;
     first.stop().await;
 
@@ -99,11 +101,13 @@ async fn members_come_from_a_cluster_and_stay_when_they_leave_it() {
     drop((second, cluster));
     until(async || seed.members().len() == 1).await;
 
-    // The newcomer has never met the node that is down, which returns at another port.
+    // The newcomer waits for the node that is down, which returns at another port.
     let (third, _cluster) = join(3, &[seed.address()]).await;
+    until(async || !seed.keys(NodeId(3)).is_empty()).await;
+    assert_eq!(ids(&first).await, [1, 2]);
+    let (second, _cluster) = join(2, &[seed.address()]).await;
     until(async || ids(&third).await == [1, 2, 3]).await;
     add(&third, "cart", 3_u8).await;
-    let (second, _cluster) = join(2, &[seed.address()]).await;
     until(async || elements::<u8>(&second, "cart").await == [1, 3]).await;
     let address = second.status().address.to_string();
     until(async || first.members().await.unwrap()[&NodeId(2)] == address).await;

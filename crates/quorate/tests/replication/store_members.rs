@@ -231,7 +231,6 @@ async fn a_sole_founder_serves_neither_an_old_copy_nor_an_empty_directory() {
     cluster.back_up(0, &[0]).await;
     cluster.add(1, &[0, 1]).await;
     cluster.add(2, &[0, 1, 2]).await;
-    cluster.shows(0, "would begin a second store").await;
     cluster.stop(0).await;
     cluster.restore(0);
     cluster.rebuild(0, &[0, 1, 2]).await;

@@ -4,12 +4,13 @@ mod accidents;
 mod changes;
 mod copies;
 mod declared;
+mod introduction;
 mod losses;
 mod members;
 mod movable;
 mod real_time;
+mod recovery;
 mod refusals;
-mod rejoin;
 mod sagas;
 mod scheduled;
 #[cfg(feature = "toml")]

@@ -50,6 +50,7 @@ fn edits_keep_their_format() {
         &Edit::Add { node: 4, address: "a".into(), former: "f".into() },
         &[b"\x01\x04\x01a\x01f"],
     );
+    check(&Edit::Readmit { node: 4, address: "a".into(), number: 5 }, &[b"\x0b\x04\x01a\x05"]);
     check(&Edit::Remove { node: 4 }, &[&[3, 4]]);
     check(&Edit::Join { node: 4, number: 5, directory_id: 6, zone: None }, &[&[4, 4, 5, 6, 0]]);
     let step = Move { start: "k".into(), epoch: 5, to: 4, old: Some(VOTER) };

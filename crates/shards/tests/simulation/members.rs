@@ -31,7 +31,7 @@ fn changes_of_members_end_and_lose_no_write() {
 
 fn run(deployment: &mut Deployment) -> Result<(), String> {
     deployment.found()?;
-    for _ in 0..STEPS {
+    for _ in 0..deployment.pick(&STEPS) {
         take_step(deployment);
         // Short pauses end within a ballot, and long ones after an election or a whole change.
         let max_millis = deployment.pick(&[20, 300, 3000, 12_000]);
@@ -44,7 +44,7 @@ fn run(deployment: &mut Deployment) -> Result<(), String> {
 fn take_step(deployment: &mut Deployment) {
     let id = deployment.pick(&MACHINES);
     let other = deployment.pick(&MACHINES);
-    match deployment.random.below(16) {
+    match deployment.random.below(19) {
         0..=5 if deployment.is_declared => {
             let replicas = deployment.pick(&[3, 3, 4, 5, 5]);
             // The file of one host may stay as it was.
@@ -74,8 +74,20 @@ fn take_step(deployment: &mut Deployment) {
                 disk.set_capacity(disk.used_bytes());
             }
         }
+        12 => {
+            let delay = Duration::from_millis(deployment.random.below(15_000));
+            deployment.note(format!("the messages of n{id} are late by {delay:?}"));
+            for peer in MACHINES.map(NodeId) {
+                deployment.world.network.clog(NodeId(id), peer, delay);
+                deployment.world.network.clog(peer, NodeId(id), delay);
+            }
+        }
+        13 => {
+            deployment.note(format!("the connections between n{id} and n{other} break"));
+            deployment.world.network.reset(NodeId(id), NodeId(other));
+        }
         _ => deployment.heal(),
     }
 }
 
-const STEPS: usize = 24;
+const STEPS: [usize; 3] = [8, 16, 24];

@@ -60,7 +60,7 @@ impl Family<paxos::Register, Waiting> for RegisterPart {
         if !core.is_voter() {
             status.set_unready("its directory is new or restored, so it needs all voters");
         }
-        status.require_majority();
+        status.require_majority(&Vec::from_iter(status.members.clone()));
     }
 
     fn drain(&self, part: &Part) -> BoxFuture<'_, Risk> {

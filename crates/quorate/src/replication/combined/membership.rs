@@ -120,6 +120,19 @@ impl Combined {
         }
     }
 
+    /// Makes this node the only member, after its register has been set aside. `number` must exceed
+    /// that of every earlier roster.
+    pub(in crate::replication) fn continue_alone(&mut self, number: u64) {
+        let Setup { node, disk, ref peers, .. } = self.setup;
+        let member = Member { address: peers[&node].clone(), disk };
+        // Version 0 would stand for a register that has lost its value.
+        let roles = Roles::new(node, [node]).with_replicas([node]);
+        let members = [(node, member)].into();
+
+        self.register = None;
+        self.learn(&Arc::new(Roster { number, roles, members, removed: BTreeSet::new() }));
+    }
+
     /// Forgets the answers to earlier probes.
     pub fn begin_probe(&mut self) {
         self.probe = Probe { nonce: self.probe.nonce.wrapping_add(1), disks: BTreeMap::new() };
@@ -251,7 +264,9 @@ impl Combined {
             // This roster has all nodes of the settings, so only entries show a membership.
             return self.replica.status().last.index.0 == 0;
         }
-        !self.roster.members.contains_key(&self.setup.node) && !self.is_removed()
+        // A founder on an empty directory has only the first roster, which lists it.
+        let is_empty = self.roster.number == 0 && !self.is_voter();
+        is_empty || (!self.roster.members.contains_key(&self.setup.node) && !self.is_removed())
     }
 
     pub(in crate::replication) fn is_removed(&self) -> bool {

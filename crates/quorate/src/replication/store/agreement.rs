@@ -4,16 +4,17 @@
 //! # Invariants
 //!
 //! - The core adopts only chosen layouts, and each proposal is derived from the core's layout.
+//!   Only a recovery makes exceptions.
 //! - A proposer that finds a later layout in the key proposes that one instead of its own.
 
 use std::time::Duration;
 
-use quorate_core::{Bytes, DecodeError, RequestError, Timer as _, Wire as _};
+use quorate_core::{Bytes, DecodeError, Instant, RequestError, Timer as _, Wire as _};
 use quorate_replication::Copies;
-use quorate_replication::leaderless::{Ballot, Failed, Found, Layout, Refused};
+use quorate_replication::leaderless::{self, Ballot, Failed, Found, Layout, Refused};
 
 use super::Store;
-use super::callers::Operation;
+use super::callers::{Callers, Operation};
 use super::plan::after_copy;
 
 /// Why a step of a change has not succeeded.
@@ -50,6 +51,8 @@ impl Store {
 
     /// Learns the newest layout, completes an interrupted choice, or continues a copied move.
     pub(super) async fn advance(&self) -> Result<(), Setback> {
+        self.running.with(finish_recovery).await??;
+
         // The read also reaches a member with an empty directory, which sends nothing by itself.
         self.submit_on_layout_key(Operation::Get).await?;
 
@@ -104,6 +107,24 @@ impl Store {
     async fn submit_on_layout_key(&self, operation: Operation) -> Result<Found, Failed> {
         self.submit(Bytes::from_static(LAYOUT_KEY), operation, Copies::Quorum).await
     }
+}
+
+/// Ends a move that has no quorum, because a recovery has expelled too many replicas. That
+/// needs no agreement: each node that is left derives the same layout.
+fn finish_recovery(
+    core: &mut leaderless::Store,
+    callers: &mut Callers,
+    now: Instant,
+) -> Result<(), Setback> {
+    let replicas = core.layout().current().replicas(&[]);
+    let remaining = core.layout().members().filter(|node| replicas.contains(node)).count();
+    if 2 * remaining <= replicas.len()
+        && let Some(next) = after_copy(core)?
+    {
+        core.set_layout(now, next);
+        callers.peers.follow(core);
+    }
+    Ok(())
 }
 
 impl From<Failed> for Setback {

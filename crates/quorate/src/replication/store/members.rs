@@ -9,7 +9,7 @@ use super::Store;
 use super::agreement::Setback;
 use super::plan::{Goal, Step};
 use crate::replication::change::{self, Change, PROBE_INTERVAL, unfinished};
-use crate::server::{PartChange, Removal};
+use crate::server::{PartChange, Recovery, Removal};
 
 impl Store {
     /// Adds a running node, and waits until it has all keys. Call it at any member, while all
@@ -19,8 +19,7 @@ impl Store {
     /// Start the node on an empty directory, with all members and itself as its peers. The members
     /// store its address, so they need no restart.
     ///
-    /// Start a member that has lost its directory in the same way. **A sole founder that lists only
-    /// itself would begin a second store**, so its status warns until it has the new settings.
+    /// Start a member that has lost its directory in the same way.
     ///
     /// # Errors
     ///
@@ -153,6 +152,14 @@ impl Store {
         if matches!(advanced, Err(Setback::Contended)) {
             return advanced;
         }
+        let is_survivor = self.running.environment().part().recovery() == Some(Recovery::Survivor);
+        if advanced.is_err() && goal.is_expulsion && is_survivor {
+            let goal = goal.clone();
+            self.running
+                .with(move |core, callers, now| goal.overrule(core, &mut callers.peers, now))
+                .await??;
+        }
+
         let step = self.plan(goal).await?;
         *has_begun |= matches!(step, Step::Copying | Step::Done { .. });
         advanced?;

@@ -62,7 +62,9 @@ impl Peers {
 
         let view = View { readiness: self.readiness(core), members: layout.members().collect() };
         let has_been_member = view.members.contains(&self.config.node) || self.is_removed();
-        self.environment.set_newcomer(!has_been_member);
+        // A founder on an empty directory has only the first layout, which lists it.
+        let is_empty = layout.version() == 0 && view.readiness.is_err();
+        self.environment.set_newcomer(is_empty || !has_been_member);
 
         if view.readiness == Err(Refused::Outdated) {
             self.environment.set_warning("outdated", Some(Refused::Outdated.to_string()));
@@ -137,12 +139,6 @@ impl Peers {
         membership.connect(&self.environment, pending);
     }
 
-    /// Returns whether the store has other members, of which the settings name none.
-    fn has_outgrown_settings(&self, core: &Store) -> bool {
-        let mut others = core.layout().members().filter(|id| *id != self.config.node).peekable();
-        others.peek().is_some() && others.all(|id| !self.config.peers.contains_key(&id))
-    }
-
     fn is_removed(&self) -> bool {
         self.addresses.removed.contains(&self.config.node)
     }
@@ -160,11 +156,6 @@ impl Peers {
             )
         } else if status.condition == Condition::Refilling && status.awaited.is_empty() {
             Some("this old copy does not know the members: start them, and list them in `peers`")
-        } else if self.has_outgrown_settings(core) {
-            Some(
-                "on an empty or restored directory, this node would begin a second store: for its \
-                 next start, list all members in `peers`, and the founders in `replicas`",
-            )
         } else {
             None
         }

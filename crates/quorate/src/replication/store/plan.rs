@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::{Bytes, NodeId, RequestError};
+use quorate_core::{Bytes, Instant, NodeId, RequestError};
 use quorate_replication::leaderless::{Layout, Placement, Store};
 
 use super::addresses::Addresses;
@@ -58,11 +58,35 @@ impl Goal {
 
         let addresses = Addresses { members: membership.peers, ..Addresses::of(layout)? };
         let next = Box::new(self.apply(layout, addresses)?);
+        if next.may_lose_writes() {
+            let reason = "a majority would be expelled, which may lose writes: start the node, or \
+                          run `quorate recover`";
+            return Err(RequestError::refused(reason).into());
+        }
         peers.set_pending(core, Some(self.change.clone()));
         if let Some(obstacle) = self.obstacle(core, peers, &next) {
             return Ok(Step::Blocked(obstacle));
         }
         Ok(Step::Propose { version: layout.version(), next })
+    }
+
+    /// Expels a silent member without a quorum. Only the survivor of a recovery may do that.
+    pub(super) fn overrule(
+        &self,
+        core: &mut Store,
+        peers: &mut Peers,
+        now: Instant,
+    ) -> Result<(), Setback> {
+        let Change::Remove(node) = self.change else { return Ok(()) };
+        if !core.layout().members().any(|id| id == node) || peers.is_connected(node) {
+            return Ok(());
+        }
+
+        let members = peers.membership(core).peers;
+        let addresses = Addresses { members, ..Addresses::of(core.layout())? };
+        core.set_layout(now, self.apply(core.layout(), addresses)?);
+        peers.follow(core);
+        Ok(())
     }
 
     /// Returns `None` if the change has not begun.
@@ -103,10 +127,6 @@ impl Goal {
             && self.is_expulsion
         {
             next.expel(node);
-        }
-        if next.may_lose_writes() {
-            let reason = "a majority would be expelled, which may lose writes: start the node";
-            return Err(RequestError::refused(reason));
         }
 
         addresses.attach(layout, &mut next);

@@ -180,7 +180,8 @@ impl AdminClient {
 }
 
 const SEVERAL_CLUSTERS: &str = "the addresses belong to several clusters, or do not match \
-                                `identity`, so name those of one";
+                                `identity`; name those of one, and start a host with the \
+                                directory of a former cluster on an empty one";
 
 /// The extra time that the called host may need to collect the statuses of its peers.
 const COLLECT_WITHIN: Duration = Duration::from_secs(20);

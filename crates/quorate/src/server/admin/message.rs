@@ -8,7 +8,7 @@
 //! status                      u64 node | u64 identity or 0 | address or "" | list of hosts
 //!                             | list of unreachable | list of warnings | u64 refused
 //!                             | list of parts | list of the names of unopened parts
-//!                             | reason or "" | list of changes | list of losses
+//!                             | reason or "" | bool removed | list of changes | list of losses
 //! statuses                    list of status | list of unreachable
 //! capture                     u64 session | u8 form | PART line
 //!
@@ -171,6 +171,7 @@ impl Wire for HostStatus {
         put_list(self.parts.iter().cloned(), out);
         put_list(self.unopened.iter().cloned(), out);
         self.reason.clone().unwrap_or_default().encode(out);
+        self.is_removed.encode(out);
         put_list(self.changes.iter().cloned(), out);
         put_list(self.losses.iter().cloned(), out);
     }
@@ -187,6 +188,7 @@ impl Wire for HostStatus {
             parts: take_list(input, PartStatus::decode)?,
             unopened: take_list(input, take_text)?,
             reason: take_reason(input)?,
+            is_removed: bool::decode(input)?,
             changes: take_list(input, take_text)?,
             losses: take_list(input, take_text)?,
         })

@@ -73,7 +73,7 @@ pub(crate) enum Request {
     Inquire { inquiry: Inquiry },
     /// Like `Survey`, but the receiver first surveys the sender, and stores the news.
     Exchange { from: NodeId, invitation: Option<Invitation> },
-    /// Asks the receiver to survey a host that it does not know. See `rejoin.rs`.
+    /// Asks the receiver to survey a host that it does not know. See `introduction.rs`.
     Introduce { node: NodeId, address: String },
     /// Founds the cluster.
     Init { is_forced: bool },

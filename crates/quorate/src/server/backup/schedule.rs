@@ -82,7 +82,14 @@ impl Shared {
     ) -> io::Result<T> {
         let missing = || io::Error::other("the settings have no table `[backup]`");
         let place = self.context.config.backup.as_ref().ok_or_else(missing)?.to.clone();
-        self.context.runtime.blocking(move || work(&Archive::open(&place)?)).await?
+        let work = move || match Archive::open(&place).and_then(|archive| work(&archive)) {
+            // A URL may have a secret.
+            Err(error) if !place.contains("://") => {
+                Err(io::Error::new(error.kind(), format!("{place}: {error}")))
+            }
+            outcome => outcome,
+        };
+        self.context.runtime.blocking(work).await?
     }
 
     async fn back_up_if_due(

@@ -13,7 +13,7 @@ use quorate_core::{NodeId, Timer as _, exponential_backoff};
 
 use super::POLL_INTERVAL;
 use super::steps::{PAUSE_MAX, Turn};
-use crate::server::record::{Record, Removal, Role, Stage, Wish, describe};
+use crate::server::record::{Record, Removal, Role, Stage, Wish};
 use crate::server::{Attached, MemberChange, Members, Part, Readers, Shared};
 
 impl Attached {
@@ -25,12 +25,12 @@ impl Attached {
         let mut turn = Turn::default();
         let mut idle_rounds = 0;
         loop {
-            if part.is_outdated() && part.why_restart().is_some() {
+            if part.was_added_again() {
                 return self.operations.stop().await;
             }
             let has_recovered = self.confirm_recovery().await;
-            let has_converged = self.converge(&mut turn).await;
-            let pause = if has_recovered && has_converged {
+            let is_idle = self.converge(&mut turn).await;
+            let pause = if has_recovered && is_idle {
                 turn = Turn::default();
                 *part.0.obstacle.lock() = None;
                 RECHECK_INTERVAL
@@ -42,7 +42,7 @@ impl Attached {
         }
     }
 
-    /// Takes the steps that are due. Returns whether the part has nothing to do.
+    /// Takes the steps that are due. Returns false while a wish is known to be unmet.
     async fn converge(&self, turn: &mut Turn) -> bool {
         let Self { part, operations } = self;
         let own = part.node();
@@ -55,20 +55,27 @@ impl Attached {
 
         let record = host.agreement().record;
         let wishes = part.unmet_wishes(&record, &members);
-        let mut obstacle = None;
-        for &(node, wish) in wishes.iter().filter(|_| members.contains_key(&own)) {
-            // The handle that has asked for a change of only this part applies it first.
-            let is_of_handle = record.place_of(part.name(), node).wish == Some(wish);
-            let rank = usize::from(is_of_handle) + host.rank_in(part.name(), &members, node);
+        if !members.contains_key(&own) {
+            *part.0.obstacle.lock() = None;
+            return wishes.is_empty();
+        }
+
+        let mut first_obstacle = None;
+        for &(node, wish) in &wishes {
+            // A wish for only this part may come from its handle, which then applies it itself.
+            let is_part_wish = record.place_of(part.name(), node).wish == Some(wish);
+            let rank = usize::from(is_part_wish) + host.rank_in(part.name(), &members, node);
             if turn.has_come(record.version, rank, part.runtime().now()) {
-                obstacle = obstacle.or(self.try_step(&host, &record, node, wish).await.err());
+                let outcome = self.try_step(&host, &record, node, wish).await;
+                first_obstacle = first_obstacle.or_else(|| outcome.err());
             }
         }
-        *part.0.obstacle.lock() = obstacle;
+        *part.0.obstacle.lock() = first_obstacle;
         wishes.is_empty()
     }
 
-    /// Pursues one wish, until it is met, the record changes, or other wishes need their turn.
+    /// Pursues one wish, until it is met, the record changes, or other wishes need their turn. An
+    /// error is an obstacle for the status. The caller tries again after any outcome.
     async fn try_step(
         &self,
         host: &Arc<Shared>,
@@ -76,14 +83,7 @@ impl Attached {
         node: NodeId,
         wish: Wish,
     ) -> Result<(), String> {
-        let name = self.part.name();
-        let view = host.view();
-        // Without the record, a host would not know that its files are from before a removal.
-        let is_running = view.surveys().any(|survey| {
-            let has_part = survey.active.iter().any(|part| part.name == name);
-            survey.node == node && has_part && survey.catalog.record().version == record.version
-        });
-        if matches!(wish, Wish::In(_)) && !is_running {
+        if matches!(wish, Wish::In(_)) && !host.can_join(node, self.part.name(), record) {
             return Ok(());
         }
         // An outdated record could undo a later change.
@@ -130,10 +130,8 @@ impl Attached {
         // A whole host has been examined before it began to leave.
         if !is_forced && record.stage_of(node) != Some(Stage::Leaving) {
             let findings = host.find_losses(record, node, Some(part.name())).await;
-            let objections = findings.losses.into_iter().chain(findings.impossible);
-            let objections = BTreeMap::from_iter(objections);
-            if !objections.is_empty() {
-                return Err(describe(&objections));
+            if let Err(objection) = findings.check(Removal::Safe) {
+                return Err(objection.text);
             }
         }
         operations.change(MemberChange::Remove { node, is_forced }).await
@@ -168,8 +166,8 @@ impl Part {
         }
     }
 
-    /// Returns the wishes that `members` do not meet. Additions come first, so that a part never
-    /// has fewer copies than it needs.
+    /// Returns the wishes that `members` do not meet. Additions come first, because they may give
+    /// the part the copies that a removal needs.
     pub(in crate::server) fn unmet_wishes(
         &self,
         record: &Record,
@@ -178,11 +176,12 @@ impl Part {
         let mut unmet = Vec::new();
         for (&node, entry) in &record.hosts {
             let Some(wish) = self.wish_in(record, node) else { continue };
-            // The application may make a member of a log a witness, which has no data.
-            let has_role =
+            // Only in a part with learners does the record decide on roles. In the others, the
+            // application may change a role after the join, as for the witness of a log.
+            let enforces_role =
                 self.0.kind.readers == Readers::AsLearners || entry.stage == Stage::Joining;
             let is_met = match (wish, members.get(&node)) {
-                (Wish::In(wanted), Some(role)) => wanted == *role || !has_role,
+                (Wish::In(wanted), Some(role)) => wanted == *role || !enforces_role,
                 (Wish::In(_), None) | (Wish::Leaving(_) | Wish::Gone, Some(_)) => false,
                 (Wish::Leaving(_) | Wish::Gone, None) => true,
             };
@@ -213,6 +212,15 @@ impl Part {
 }
 
 impl Shared {
+    /// Returns whether `node` runs the part `name`, and has stored `record`. With an older record,
+    /// it would not know that its files are from before a removal.
+    fn can_join(&self, node: NodeId, name: &str, record: &Record) -> bool {
+        self.view().surveys().any(|survey| {
+            let has_part = survey.active.iter().any(|part| part.name == name);
+            survey.node == node && has_part && survey.catalog.record().version == record.version
+        })
+    }
+
     /// Returns the number of lower `members` that run the part `name`, apart from `subject`.
     fn rank_in(&self, name: &str, members: &BTreeMap<NodeId, Role>, subject: NodeId) -> usize {
         let view = self.view();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_core::{Instant, NodeId, Timer as _};
 
+use crate::server::bootstrap::list;
 use crate::server::record::{Addition, Record, Removal, Role, Stage};
 use crate::server::{AdminError, Host, Shared};
 
@@ -32,6 +33,20 @@ impl Shared {
             self.surveyor.announce();
         }
         Ok(())
+    }
+
+    /// Returns a warning while the hosts are not those that the settings of this member declare.
+    pub(crate) fn why_not_as_declared(&self) -> Option<String> {
+        let declared = self.context.declared_hosts()?;
+        let hosts = self.agreement().record.listed();
+        (hosts.contains(&self.context.config.node) && hosts != declared).then(|| {
+            format!(
+                "`replicas` declares {}, and the hosts are {}: wait, start missing hosts, or set \
+                 the same number at all hosts",
+                list(&declared),
+                list(&hosts)
+            )
+        })
     }
 
     /// Returns `record` with the next step toward the declared number, if one is due. `reported` is

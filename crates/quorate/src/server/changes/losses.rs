@@ -11,7 +11,7 @@ use futures::future::join_all;
 use quorate_core::NodeId;
 
 use crate::server::admin::{List, Request};
-use crate::server::record::{Record, Version, Wish};
+use crate::server::record::{Record, Removal, Version, Wish, describe};
 use crate::server::{Attached, Members, Part, Risk, Shared};
 
 /// The question what would be lost with `node`.
@@ -39,16 +39,37 @@ pub(crate) struct Statement {
 pub(super) struct Findings {
     pub(super) losses: BTreeMap<String, String>,
     /// Whether one of the losses does not pass by itself.
-    pub(super) is_final: bool,
+    is_final: bool,
     /// The reasons for which even a forced removal would never end.
-    pub(super) impossible: BTreeMap<String, String>,
+    impossible: BTreeMap<String, String>,
+}
+
+/// Why a removal cannot go on.
+pub(super) struct Objection {
+    pub(super) text: String,
+    /// Whether it does not pass by itself.
+    pub(super) is_final: bool,
 }
 
 /// The answers of the hosts, or `None` for those that have given none.
 type Statements = BTreeMap<NodeId, Option<Vec<Statement>>>;
 
+impl Findings {
+    pub(super) fn check(&self, removal: Removal) -> Result<(), Objection> {
+        if !self.impossible.is_empty() {
+            return Err(Objection { text: describe(&self.impossible), is_final: true });
+        }
+        if removal == Removal::Safe && !self.losses.is_empty() {
+            let text = format!("{}; force gives that up", describe(&self.losses));
+            return Err(Objection { text, is_final: self.is_final });
+        }
+        Ok(())
+    }
+}
+
 impl Shared {
-    /// Examines all parts, or only the one that is named. `record` must let `node` drain.
+    /// Examines all parts, or only the one that is named. The findings last only if `record` lets
+    /// `node` drain.
     pub(super) async fn find_losses(
         self: &Arc<Self>,
         record: &Record,
@@ -76,15 +97,12 @@ impl Shared {
         let mut findings = Findings::default();
         for name in names {
             let is_local = catalog.local_parts().any(|it| it.name == name && it.node == node);
-            let is_outside = catalog.limited.contains(name)
-                && catalog.parts.get(name).is_some_and(|founders| !founders.contains(&node))
-                && record.place_of(name, node).wish.is_none();
-
             let risk = judge(&statements, name, node, is_local);
             findings.is_final |= matches!(risk, Risk::Final(_));
             let (list, text) = match risk {
                 Risk::Safe => continue,
-                Risk::Unsure(_) if is_outside => continue,
+                // The part need not be checked if `node` cannot have any of its data.
+                Risk::Unsure(_) if catalog.excludes(name, node) => continue,
                 Risk::Unsure(text) | Risk::Loss(text) | Risk::Final(text) => {
                     (&mut findings.losses, text)
                 }
@@ -133,9 +151,11 @@ impl Attached {
         let Self { part, operations } = self;
         let Inquiry { node, drained, .. } = inquiry;
         let own = part.node();
+        // Each copy knows the fixed members, whichever host leaves, and even after it has stopped.
         if part.0.kind.members == Members::Fixed && !part.0.hold.is_held() {
             return operations.loss_without(*node, false).await;
         }
+        // An outsider is held for good, and has never had data.
         if part.0.hold.is_outsider() && own == *node {
             return Risk::Safe;
         }
@@ -146,24 +166,30 @@ impl Attached {
             return Risk::Unsure(format!("it is held at {own}: {reason}"));
         }
 
-        if own == *node {
-            return match part.check_directory() {
-                Ok(()) => operations.drain().await,
-                Err(risk) => risk,
-            };
+        if own != *node {
+            return self.judge_peer(*node, drained.contains(part.name())).await;
         }
+        match part.check_directory() {
+            Ok(()) => operations.drain().await,
+            Err(risk) => risk,
+        }
+    }
 
+    async fn judge_peer(&self, node: NodeId, has_drained: bool) -> Risk {
+        let Self { part, operations } = self;
+        let own = part.node();
         if part.0.kind.members == Members::Managed {
             let members = operations.members().await.filter(|members| members.contains_key(&own));
             let Some(members) = members else {
                 return Risk::Unsure(format!("{own} is not a member"));
             };
-            let is_wanted = matches!(part.wish_for(*node), Some(Wish::In(_) | Wish::Leaving(_)));
-            if !members.contains_key(node) && !is_wanted {
+            // This copy may have missed the addition, so the record must exclude `node` too.
+            let is_wanted = matches!(part.wish_for(node), Some(Wish::In(_) | Wish::Leaving(_)));
+            if !members.contains_key(&node) && !is_wanted {
                 return Risk::Safe;
             }
         }
-        operations.loss_without(*node, drained.contains(part.name())).await
+        operations.loss_without(node, has_drained).await
     }
 }
 
@@ -202,15 +228,20 @@ fn judge(statements: &Statements, name: &str, node: NodeId, is_local: bool) -> R
         |host: NodeId| of_host(&host).map_or_else(|| unchecked(host), |it| it.risk.clone());
     let has_answered = statements.get(&node).is_some_and(Option::is_some);
 
+    if is_local {
+        return risk_of(node);
+    }
     match all.first().map(|statement| statement.rule) {
-        _ if is_local => risk_of(node),
         // A silent host may have opened its own without telling the others.
         Some(Members::Local) if !has_answered => unchecked(node),
         Some(Members::Local | Members::Stateless) => Risk::Safe,
+        // Any host may have an open transaction with `node`.
         Some(Members::AllHosts) => {
             statements.keys().map(|host| risk_of(*host)).max().unwrap_or(Risk::Safe)
         }
+        // All copies have the same members, so even that of `node` may answer.
         Some(Members::Fixed) if all.iter().any(|it| it.risk == Risk::Safe) => Risk::Safe,
+        // Only a host that stays can confirm that it has the data.
         Some(Members::Managed) if others.iter().any(|it| it.risk == Risk::Safe) => Risk::Safe,
         Some(Members::Fixed | Members::Managed) | None => worst(&others).unwrap_or_else(|| {
             Risk::Unsure(format!(

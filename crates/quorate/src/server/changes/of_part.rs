@@ -67,7 +67,7 @@ impl Part {
                 for gone in record.listed().iter().filter(|host| !peers.contains_key(host)) {
                     record.finish_removal(*gone);
                 }
-                record.found(&peers, true);
+                record.insert_founders(&peers, true);
                 record.recover(node, true);
             });
         });
@@ -84,16 +84,9 @@ impl Part {
             });
             let recorded = match &change {
                 PartChange::Add { node, address, .. } => {
-                    host.with_candidate(*node, address.clone(), update).await
+                    host.with_candidate(*node, address.clone(), update).await?
                 }
-                PartChange::Remove { .. } => update.await,
-            };
-            let recorded = match recorded {
-                Err(RequestError::NotReady { .. }) if part.may_overrule(&host) => {
-                    former = Some(host.agreement().record);
-                    part.overrule(&host, change.clone()).await?
-                }
-                recorded => recorded?,
+                PartChange::Remove { .. } => update.await?,
             };
 
             if recorded.incarnation_of(part.name(), change.node()) > 0 {
@@ -102,34 +95,6 @@ impl Part {
             }
             Ok(Begun { former: former.unwrap_or_default(), recorded })
         })
-    }
-
-    /// A CRDT changes its members without agreement, and most of them may be down for good. If it
-    /// is the only part, no other one depends on the majority of the hosts.
-    fn may_overrule(&self, host: &Shared) -> bool {
-        self.0.kind.is_local_first
-            && host.context.identity().is_some()
-            && host.is_sole_part(self.name())
-    }
-
-    /// Records `change` as the survivor of a recovery would. The hosts that run then vote again.
-    async fn overrule(
-        &self,
-        host: &Arc<Shared>,
-        change: PartChange,
-    ) -> Result<Record, RequestError> {
-        let part = self.clone();
-        let edited = host.edit_catalog(move |catalog| {
-            let mut record = catalog.record().clone();
-            if record.is_draining(part.node()) {
-                return Err("this host is being removed, or was removed: ask a member".to_owned());
-            }
-            record.recover(part.node(), false);
-            part.edit(&mut record, &change)?;
-            catalog.agreement.overrule(|stored| stored.clone_from(&record));
-            Ok(record)
-        });
-        edited.await.map_err(|_| RequestError::DiskFull)?.map_err(RequestError::refused)
     }
 
     fn end_change(&self, change: PartChange, refused: Option<Begun>) -> oneshot::Receiver<()> {
@@ -166,9 +131,7 @@ impl Part {
             // The part explains the removal of a node that is no host.
             PartChange::Remove { node, .. } if !record.lists(node) => Ok(()),
             PartChange::Remove { node, removal } => {
-                let wish = &mut record.place_mut(self.name(), node).wish;
-                // `In < Leaving < Gone`, so a repeat takes no step back.
-                *wish = (*wish).max(Some(Wish::Leaving(removal)));
+                record.leave_part(self.name(), node, removal);
                 Ok(())
             }
         }

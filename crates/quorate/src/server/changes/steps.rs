@@ -11,6 +11,7 @@ use std::time::Duration;
 use quorate_core::{Instant, NodeId, Timer as _, exponential_backoff};
 
 use super::POLL_INTERVAL;
+use super::losses::Objection;
 use crate::server::admin::Statuses;
 use crate::server::record::{Record, Removal, Stage, Version, describe};
 use crate::server::{Members, PartStatus, Shared};
@@ -109,7 +110,7 @@ impl Shared {
             // The request of a proposer that has died must take effect now, or never.
             self.context.runtime.sleep(BALLOT_WITHIN).await;
             if self.agreement() == own {
-                self.propose_record(&own.record.into_next()).await;
+                self.run_ballot(&own.record.into_next()).await;
             }
         }
         for node in record.changing() {
@@ -124,10 +125,12 @@ impl Shared {
             (Stage::Removed, _) => return Progress::Done(record),
             (Stage::Leaving, removal) => {
                 let statuses = self.statuses().await;
-                let is_forced = removal == Some(Removal::Forced);
-                let mut names = statuses.part_names().into_iter();
-                let dropped =
-                    names.try_for_each(|name| has_dropped(&statuses, name, node, is_forced));
+                let catalog = self.context.catalog.lock().clone();
+                let mut names = statuses.part_names();
+                names.extend(catalog.names());
+                let removal = removal.unwrap_or(Removal::Safe);
+                let has_dropped = |name| self.has_dropped(&statuses, name, node, removal);
+                let dropped = names.into_iter().try_for_each(has_dropped);
                 dropped.map(|()| next.finish_removal(node))
             }
             (_, Some(removal)) => self.try_to_leave(&mut next, node, removal).await,
@@ -149,17 +152,9 @@ impl Shared {
         removal: Removal,
     ) -> Result<(), Progress> {
         let findings = self.find_losses(next, node, None).await;
-        if !findings.impossible.is_empty() {
-            return Err(Progress::Refused(describe(&findings.impossible)));
-        }
-        if removal == Removal::Safe && !findings.losses.is_empty() {
-            let text = format!("{}; force gives that up", describe(&findings.losses));
-            return Err(if findings.is_final {
-                Progress::Refused(text)
-            } else {
-                Progress::Blocked(text)
-            });
-        }
+        findings.check(removal).map_err(|Objection { text, is_final }| {
+            if is_final { Progress::Refused(text) } else { Progress::Blocked(text) }
+        })?;
 
         next.leave(node, findings.losses).map_err(Progress::Blocked)?;
         if removal == Removal::Safe {
@@ -174,11 +169,11 @@ impl Shared {
         next: &mut Record,
         node: NodeId,
     ) -> Result<(), Progress> {
-        let leaving = next.leaving_places().filter(|(_, host)| *host == node);
-        let leaving = Vec::from_iter(leaving.map(|(name, _)| name.to_owned()));
-        if let Some(name) = leaving.first() {
-            has_dropped(&self.statuses().await, name, node, false)?;
-            next.finish_leaving_part(name, node, self.is_sole_part(name));
+        let leaving = next.leaving_places().find(|(_, host, _)| *host == node);
+        if let Some((name, _, removal)) = leaving {
+            let name = name.to_owned();
+            self.has_dropped(&self.statuses().await, &name, node, removal)?;
+            next.finish_leaving_part(&name, node, self.is_sole_part(&name));
             return Ok(());
         }
 
@@ -197,6 +192,25 @@ impl Shared {
         has_joined(&self.statuses().await, node)?;
         next.finish_joining(node);
         Ok(())
+    }
+
+    /// Succeeds if the part `name` no longer counts `node` as a member.
+    fn has_dropped(
+        &self,
+        statuses: &Statuses,
+        name: &str,
+        node: NodeId,
+        removal: Removal,
+    ) -> Result<(), Progress> {
+        let catalog = self.context.catalog.lock().clone();
+        let may_have_member = catalog.parts.contains_key(name) && !catalog.excludes(name, node);
+        match statuses.of_part(name).find_map(|(_, part)| part.rule) {
+            Some(Members::Managed) => check_copies(statuses, name, node, removal),
+            None if may_have_member && removal == Removal::Safe => {
+                Err(Progress::Blocked(format!("`{name}` is open at no host that answers")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the number of lower voters that answer.
@@ -249,14 +263,13 @@ fn has_joined(statuses: &Statuses, node: NodeId) -> Result<(), Progress> {
     Ok(())
 }
 
-/// Succeeds if the part `name` no longer counts `node` as a member.
-fn has_dropped(
+/// Succeeds if the copies of the part `name` at the other hosts have dropped `node`.
+fn check_copies(
     statuses: &Statuses,
     name: &str,
     node: NodeId,
-    is_forced: bool,
+    removal: Removal,
 ) -> Result<(), Progress> {
-    let is_managed = statuses.of_part(name).any(|(_, part)| part.rule == Some(Members::Managed));
     let others =
         statuses.of_part(name).filter(|(host, it)| *host != node && it.members.contains(host));
     let others: Vec<&PartStatus> = others.map(|(_, part)| part).collect();
@@ -265,7 +278,7 @@ fn has_dropped(
     // A copy that is not ready may lag.
     let deciding = if ready.is_empty() { &others } else { &ready };
     let has_member = deciding.iter().any(|part| part.members.contains(&node));
-    if !is_managed || (!has_member && (is_forced || !ready.is_empty())) {
+    if !has_member && (removal == Removal::Forced || !ready.is_empty()) {
         return Ok(());
     }
 

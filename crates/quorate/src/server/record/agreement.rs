@@ -174,7 +174,7 @@ impl Agreement {
         voters
     }
 
-    fn merge_all(&mut self, answers: &Answers) {
+    pub(super) fn merge_all(&mut self, answers: &Answers) {
         for answer in answers.values() {
             self.merge(answer);
         }

@@ -20,7 +20,7 @@ use std::fmt::{self, Write as _};
 use quorate_core::NodeId;
 
 use super::agreement::Ballot;
-use super::{Agreement, HostEntry, Place, Record, Removal, Role, Stage, Version, Wish};
+use super::{Agreement, HostEntry, PartEntry, Record, Removal, Role, Stage, Version, Wish};
 use crate::server::preamble::is_part_name;
 
 impl Agreement {
@@ -73,7 +73,7 @@ impl Record {
             ["place", name, node, wish, removals] if is_part_name(name) => {
                 let wish = value_of(&WISHES, wish)?;
                 *self.place_mut(name, node_of(node)?) =
-                    Place { wish, removals: removals.parse().ok()? };
+                    PartEntry { wish, removals: removals.parse().ok()? };
             }
             ["retired", name] if is_part_name(name) => _ = self.retired.insert(name.to_owned()),
             _ => return None,
@@ -144,7 +144,7 @@ impl fmt::Display for Record {
                 writeln!(f, "lost {node} {name} {loss}")?;
             }
         }
-        for ((name, NodeId(node)), Place { wish, removals }) in &self.places {
+        for ((name, NodeId(node)), PartEntry { wish, removals }) in &self.places {
             writeln!(f, "place {name} {node} {} {removals}", word_of(&WISHES, *wish))?;
         }
         for name in &self.retired {

@@ -1,7 +1,7 @@
 //! Reads and writes the record through a majority of its voters.
 //!
-//! A host never accepts a state that a caller pushes. The caller asks it to survey the caller, at
-//! the address that it has itself. A clone of a cluster therefore cannot change the original.
+//! A host never accepts a state that a caller pushes. It fetches the caller's state from the
+//! address in its own record. A clone of a cluster therefore cannot change the original.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,18 +25,25 @@ impl Shared {
     ) -> Result<Record, RequestError> {
         let runtime = &self.context.runtime;
         let deadline = runtime.now() + UPDATE_WITHIN;
-        let mut has_proposed = false;
+        let mut proposed = None;
         loop {
             let obstacle = match self.read_record().await {
                 Ok(current) => {
                     let mut next = current.clone();
-                    edit(&mut next).map_err(RequestError::refused)?;
+                    if let Err(reason) = edit(&mut next) {
+                        // Another host may still finish the ballot of an earlier attempt.
+                        let is_open = proposed.is_some_and(|version| current.version < version);
+                        let error =
+                            if is_open { RequestError::unknown } else { RequestError::refused };
+                        return Err(error(reason));
+                    }
                     if next == current {
                         return Ok(current);
                     }
 
-                    has_proposed = true;
                     let next = next.into_next();
+                    proposed = Some(next.version);
+                    // Only the proposer knows the decision, until a read spreads it to a majority.
                     if self.replace_record(&next).await && self.read_record().await.is_ok() {
                         return Ok(next);
                     }
@@ -45,7 +52,7 @@ impl Shared {
                 Err(reason) => reason,
             };
 
-            match (runtime.now() >= deadline, has_proposed) {
+            match (runtime.now() >= deadline, proposed.is_some()) {
                 (true, true) => return Err(RequestError::unknown(obstacle)),
                 (true, false) => return Err(RequestError::not_ready(obstacle)),
                 (false, _) => {}
@@ -63,18 +70,10 @@ impl Shared {
                 return Err(reason);
             }
 
-            // A host with a full disk cannot store the latest record, but may still report it.
-            let latest_of = |answers: &Answers| {
-                let mut latest = self.agreement();
-                let is_stored = answers.values().all(|it| it.record <= latest.record);
-                latest.catch_up(node, answers);
-                latest.abstains = !is_stored || self.agreement().abstains;
-                latest
-            };
             let known = self.agreement().record;
-            let has_majority = |it: &Answers| latest_of(it).has_majority(node, it, |_| true);
+            let has_majority = |it: &Answers| self.latest_with(it).has_majority(node, it, |_| true);
             let answers = self.exchange(has_majority).await;
-            let latest = latest_of(&answers);
+            let latest = self.latest_with(&answers);
             if has_majority(&answers) {
                 self.learn_record(answers).await;
                 return Ok(latest.record);
@@ -93,10 +92,11 @@ impl Shared {
         }
     }
 
-    /// Tries once to make `next` the successor of the version before it. Returns whether it is.
+    /// Proposes `next` once, at this host or else at another voter. Returns whether it was decided,
+    /// which fails if another record has taken its version.
     pub(crate) async fn replace_record(self: &Arc<Self>, next: &Record) -> bool {
         let node = self.context.config.node;
-        if self.propose_record(next).await {
+        if self.run_ballot(next).await {
             return true;
         }
         if self.agreement().record.version >= next.version {
@@ -116,7 +116,7 @@ impl Shared {
     }
 
     /// Runs one ballot for `next` at this host. Returns whether `next` is its record afterwards.
-    pub(crate) async fn propose_record(self: &Arc<Self>, next: &Record) -> bool {
+    pub(crate) async fn run_ballot(self: &Arc<Self>, next: &Record) -> bool {
         let _turn = self.proposing.lock().await;
         let node = self.context.config.node;
         let former_peers = self.peers();
@@ -142,7 +142,7 @@ impl Shared {
             _ = self.edit_catalog(move |it| it.agreement.decide(node, ballot, &answers)).await;
         }
 
-        // No survey reaches a removed host any more.
+        // Tell each removed host once, because the surveys now skip it.
         for removed in &former_peers - &self.peers() {
             let host = Arc::clone(self);
             self.context.runtime.spawn(async move { drop(host.exchange_with(removed).await) });
@@ -152,6 +152,16 @@ impl Shared {
 
     pub(crate) fn agreement(&self) -> Agreement {
         self.context.catalog.lock().agreement.clone()
+    }
+
+    /// Returns the state of this host merged with the `answers`, without storing it. A host with a
+    /// full disk can therefore report the latest record, but does not count toward its majority.
+    fn latest_with(&self, answers: &Answers) -> Agreement {
+        let mut latest = self.agreement();
+        let is_stored = answers.values().all(|answer| answer.record <= latest.record);
+        latest.merge_all(answers);
+        latest.abstains |= !is_stored;
+        latest
     }
 
     async fn learn_record(self: &Arc<Self>, answers: Answers) {

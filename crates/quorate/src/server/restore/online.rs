@@ -21,7 +21,7 @@ use super::resume::FileReader;
 use super::{Verified, check_restorable};
 use crate::server::admin::Request;
 use crate::server::backup::{BackupName, BlockReader, CHUNK_BYTES};
-use crate::server::bootstrap::list;
+use crate::server::bootstrap::{View, list};
 use crate::server::context::Context;
 use crate::server::disks::Disks;
 use crate::server::root::HostDirectory;
@@ -33,10 +33,18 @@ pub(crate) enum Staged {
     #[default]
     Nothing,
     /// It receives the copy with this random id.
-    Receiving(u64),
-    /// It has a verified backup that was taken at this time, in milliseconds since 1970.
-    Checked(u64),
+    Receiving { copy: u64 },
+    /// It has a verified backup. Its time, in milliseconds since 1970, identifies a backup.
+    Checked { wall_millis: u64 },
+    /// It waits for its restart.
     Committed,
+}
+
+/// What a starting host has found of a restore.
+pub(crate) enum Resumed {
+    /// It has just restored a backup, which has changed its catalog and its parts.
+    Restored,
+    Pending(Staged),
 }
 
 /// A step of a restore at one host.
@@ -126,66 +134,78 @@ impl Shared {
         ))
     }
 
-    /// Returns the time of the backup once it is known, and otherwise 0.
+    /// Returns the time of the backup, or 0 after a `Write`.
     pub(crate) async fn take_restore_step(
         self: &Arc<Self>,
         step: RestoreStep,
     ) -> Result<u64, String> {
         let mut staged = self.staged.lock().await;
+        if *staged == Staged::Committed {
+            return Err(RESTART.to_owned());
+        }
         if self.context.identity().is_some() || self.context.old_data.lock().is_some() {
             return Err("it has data already: stop it, and move its directory away".to_owned());
         }
 
         match (step, *staged) {
             (RestoreStep::Write { copy, offset, data }, state)
-                if offset == 0 || state == Staged::Receiving(copy) =>
+                if offset == 0 || state == (Staged::Receiving { copy }) =>
             {
-                *staged = Staged::Receiving(copy);
+                *staged = Staged::Receiving { copy };
                 self.on_root(move |root| write_chunk(root, offset, &data)).await?;
                 Ok(0)
             }
-            (RestoreStep::Check, Staged::Receiving(_) | Staged::Checked(_)) => {
+            (RestoreStep::Check, Staged::Receiving { .. } | Staged::Checked { .. }) => {
                 let context = Arc::clone(&self.context);
                 let wall_millis = self.on_root(move |root| check_staged(root, &context)).await?;
-                *staged = Staged::Checked(wall_millis);
+                *staged = Staged::Checked { wall_millis };
                 Ok(wall_millis)
             }
-            (RestoreStep::Commit { wall_millis }, Staged::Checked(checked))
-                if checked == wall_millis =>
+            (RestoreStep::Commit { wall_millis }, state)
+                if state == (Staged::Checked { wall_millis }) =>
             {
-                self.on_root(|root| {
-                    root.open().and_then(|disk| {
-                        disk.rename(STAGED, COMMITTED).and_then(|()| disk.sync_dir())
-                    })
-                })
-                .await?;
+                // Even a rename that reports a failure may have happened.
                 *staged = Staged::Committed;
-                // The host must neither found nor join a cluster before its restart.
-                self.context.old_data.lock().get_or_insert_default();
-                self.context.set_warning(RESTART_TOPIC, Some(RESTART.to_owned()));
+                self.wait_for_restart();
+                self.on_root(commit_staged).await?;
                 Ok(wall_millis)
             }
             _ => Err("another restore has begun meanwhile".to_owned()),
         }
     }
 
-    /// Commits a checked backup that a peer has restored. Call it before this host joins a cluster,
-    /// in which it would otherwise lack its own data.
-    pub(crate) async fn follow_restore(self: &Arc<Self>) {
-        let Ok(Staged::Checked(wall_millis)) = self.staged.try_lock().map(|staged| *staged) else {
-            return;
+    /// Commits a checked backup that a peer in `view` has restored. Returns whether this host must
+    /// not join a cluster now, because it could then lack its own data.
+    pub(crate) async fn follow_restore(self: &Arc<Self>, view: &View) -> bool {
+        if view.own.catalog.identity.is_some() {
+            return false;
+        }
+        let wall_millis = match self.staged.try_lock().as_deref() {
+            Ok(Staged::Checked { wall_millis }) => *wall_millis,
+            Ok(Staged::Nothing | Staged::Receiving { .. }) => return false,
+            // An error means that a step is running.
+            Ok(Staged::Committed) | Err(_) => return true,
         };
-        let view = self.view();
+
         let mut restored =
             view.answers.values().flat_map(|answer| answer.catalog.restored.values());
-        if restored.any(|time| *time == wall_millis) {
+        let is_restored = restored.any(|time| *time == wall_millis);
+        if is_restored {
+            // After a failure, the next start finds the checked backup again.
             _ = self.take_restore_step(RestoreStep::Commit { wall_millis }).await;
         }
+        is_restored
     }
 
     /// Returns why this host is not live, if a restore waits for its restart.
     pub(crate) fn why_restart(&self) -> Option<String> {
         self.context.warnings.lock().get(RESTART_TOPIC).cloned()
+    }
+
+    /// Fails the liveness probe. The host also counts as one with data, which `init` refuses.
+    fn wait_for_restart(&self) {
+        self.context.old_data.lock().get_or_insert_default();
+        self.context.set_warning(RESTART_TOPIC, Some(RESTART.to_owned()));
     }
 
     async fn copy_to(
@@ -236,32 +256,37 @@ impl Shared {
     }
 }
 
-/// Restores a committed backup, and returns the state of a staged one. Blocks on disk I/O.
+/// Restores a committed backup, or else examines a staged one. Blocks on disk I/O.
 pub(crate) fn resume_restore(
     config: &Config,
     disks: &Disks,
     root: &mut HostDirectory,
-) -> Result<Staged, AdminError> {
+) -> Result<Resumed, AdminError> {
     let place = root.files.place();
     if place.has(COMMITTED)? {
         let backup = BufReader::new(FileReader::open(&place, COMMITTED)?);
         Verified::read(backup, &[])?.restore_into(config, disks, root)?;
         root.files.remove(COMMITTED)?;
-        return Ok(Staged::Committed);
+        return Ok(Resumed::Restored);
     }
     if !place.has(STAGED)? {
-        return Ok(Staged::Nothing);
+        return Ok(Resumed::Pending(Staged::Nothing));
     }
 
     let outline = BlockReader::open(BufReader::new(FileReader::open(&place, STAGED)?))
         .and_then(BlockReader::into_outline);
-    match outline {
+    let staged = match outline {
         Ok(outline) if root.catalog.identity.is_none() => {
-            Ok(Staged::Checked(millis_of(&outline.info)))
+            Staged::Checked { wall_millis: millis_of(&outline.info) }
         }
+        Err(error @ AdminError::Io(_)) => return Err(error),
         // The copy was interrupted, or the hosts have founded a cluster without it.
-        _ => Ok(root.files.remove(STAGED).map(|()| Staged::Nothing)?),
-    }
+        Ok(_) | Err(_) => {
+            root.files.remove(STAGED)?;
+            Staged::Nothing
+        }
+    };
+    Ok(Resumed::Pending(staged))
 }
 
 pub(super) fn millis_of(info: &BackupInfo) -> u64 {
@@ -300,6 +325,12 @@ fn check_staged(root: &Place, context: &Context) -> io::Result<u64> {
         Ok(millis_of(&outline.info))
     };
     check().map_err(io::Error::other)
+}
+
+fn commit_staged(root: &Place) -> io::Result<()> {
+    let disk = root.open()?;
+    disk.rename(STAGED, COMMITTED)?;
+    disk.sync_dir()
 }
 
 const STAGED: &str = "host.staged";

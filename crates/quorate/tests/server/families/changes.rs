@@ -7,8 +7,8 @@ use futures::future::join;
 use quorate::{Config, Node, NodeId};
 use quorate_core::Runtime as _;
 
-use super::assert_has;
 use super::movable::{DISKS, Movable, Numbers, probe, wait_until};
+use super::{assert_has, files_of};
 use crate::server::world::{World, config, config_among};
 
 fn newcomer(id: u64) -> Config {
@@ -101,6 +101,40 @@ fn a_removal_succeeds_only_once_the_other_hosts_have_stored_it() {
 }
 
 #[test]
+fn a_host_that_its_peers_cannot_dial_reports_no_removal_that_they_lack() {
+    let world = World::new(12);
+    let [_first, second, _third] = Movable::bootstrap(&world);
+    world.crash(1);
+    let mut unreachable = config(1);
+    unreachable.listen = Some("10.0.0.1:7999".to_owned());
+    let first = Movable::start(&world, unreachable);
+
+    let outcome = world.time.run(first.host.remove(NodeId(1)));
+    world.crash(1);
+    world.pass(30);
+    let status = world.time.run(second.host.status());
+    assert_eq!(status.hosts.contains_key(&NodeId(1)), outcome.is_err(), "{outcome:?}\n{status}");
+}
+
+#[test]
+fn a_host_on_an_old_copy_of_the_record_undoes_no_change() {
+    let world = World::new(13);
+    let [first, _second, _third] = Movable::bootstrap(&world);
+    let old_copy = files_of(&world.disk(2, "_host"));
+    let _fourth = Movable::start(&world, newcomer(4));
+    add(&world, &first, 4);
+
+    world.lose(2, &["_host"]);
+    for (name, bytes) in old_copy {
+        world.disk(2, "_host").install(&name, &bytes);
+    }
+    let _fifth = Movable::start(&world, newcomer(5));
+    let second = Movable::start(&world, config(2));
+    add(&world, &second, 5);
+    first.assert_settled(&world, &[1, 2, 3, 4, 5], 1);
+}
+
+#[test]
 fn a_removed_host_returns_on_its_old_disks() {
     let world = World::new(4);
     let [first, _second, _third] = Movable::bootstrap(&world);
@@ -108,6 +142,7 @@ fn a_removed_host_returns_on_its_old_disks() {
     add(&world, &first, 4);
     world.time.run(first.host.remove(NodeId(4))).unwrap();
     first.write(&world, 2);
+    assert!(world.time.run(fourth.host.status()).is_removed);
     assert_eq!(probe(&world, &fourth.host, "/livez"), Ok(()));
     assert_has(probe(&world, &fourth.host, "/readyz").unwrap_err(), "removed");
 
@@ -232,10 +267,11 @@ fn one_of_two_hosts_recovers_only_the_record() {
         let carts = world.time.run(quorate::crdt::Replicated::on(&host, "carts")).unwrap();
         (host, carts)
     };
-    let [(first, _carts), _second] = [1, 2].map(open);
+    let [(first, carts), _second] = [1, 2].map(open);
     world.pass(10);
     world.crash(2);
     assert_has(world.time.run(first.force_remove(NodeId(2))).unwrap_err(), "recover --hosts");
+    assert_has(world.time.run(carts.remove_member(NodeId(2))).unwrap_err(), "recover --hosts");
 
     world.crash(1);
     world.builder(config_among(1, &[1, 2])).recover(Some(NodeId(1)), &["_host"]).unwrap();

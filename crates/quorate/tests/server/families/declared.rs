@@ -56,6 +56,10 @@ fn one_stale_file_and_the_commands_change_nothing() {
     let hosts = found(&world, 3);
     declare(&hosts[..1], 2);
     world.pass(20);
+    assert_has(
+        world.time.run(hosts[0].host.status()),
+        "declares n1, n2, and the hosts are n1, n2, n3",
+    );
     assert_has(world.time.run(hosts[0].host.remove(NodeId(3))).unwrap_err(), "edit `replicas`");
     assert_has(hosts[0].host.set_replicas(0).unwrap_err(), "between 1 and 240");
     hosts[2].assert_settled(&world, &[1, 2, 3], 1);

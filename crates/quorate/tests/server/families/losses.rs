@@ -7,7 +7,7 @@ use quorate::NodeId;
 use quorate_core::{Runtime as _, Timer as _};
 use quorate_transactions::saga::SagaId;
 
-use super::{Service, assert_has, bootstrap};
+use super::{PARTS, Service, assert_has, bootstrap};
 use crate::server::world::{World, config, config_among};
 
 fn add_fourth(world: &World, first: &Service) -> Service {
@@ -88,4 +88,45 @@ fn a_host_still_drains_after_a_restart_without_its_peers() {
     world.pass(60);
     let status = world.time.run(first.host.status());
     assert!(status.hosts.len() == 3 && status.changes.is_empty(), "{status}");
+}
+
+#[test]
+fn a_host_has_not_left_a_part_that_no_host_has_opened() {
+    let world = World::new(4);
+    let [first, _second, _third] = bootstrap(&world);
+    let _fourth = add_fourth(&world, &first);
+    let host = first.host.clone();
+    world.network.runtime(NodeId(1)).spawn(async move { _ = host.remove(NodeId(4)).await });
+    while !world.time.run(first.host.status()).to_string().contains("n4 is leaving") {
+        world.time.advance(Duration::from_micros(100));
+    }
+    for id in 1..=4 {
+        world.crash(id);
+    }
+
+    let without_parts = [1, 2, 3].map(|id| world.start(config(id)));
+    world.pass(30);
+    assert_has(world.time.run(without_parts[0].status()), "is open at no host that answers");
+}
+
+#[test]
+fn only_the_first_empty_disks_after_a_removal_are_no_loss() {
+    let world = World::new(5);
+    let [first, _second, _third] = bootstrap(&world);
+    let wipe = || world.lose(4, &[&PARTS[..], &["_host"]].concat());
+    let are_ready =
+        |it: &Service| ["bank", "sagas"].map(|name| world.part(&it.host, name).is_ready);
+    let _former = add_fourth(&world, &first);
+    world.pass(10);
+    world.time.run(first.host.remove(NodeId(4))).unwrap();
+
+    wipe();
+    let returned = add_fourth(&world, &first);
+    world.pass(10);
+    assert_eq!(are_ready(&returned), [true; 2]);
+
+    wipe();
+    let wiped = Service::start(&world, config_among(4, &[1, 2, 3, 4]));
+    world.pass(10);
+    assert_eq!(are_ready(&wiped), [false; 2]);
 }

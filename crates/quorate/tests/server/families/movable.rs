@@ -36,7 +36,10 @@ impl StateMachine for Numbers {
 
 impl Movable {
     pub(super) fn start(world: &World, config: Config) -> Self {
-        let host = world.start(config);
+        Self::on(world, world.start(config))
+    }
+
+    pub(super) fn on(world: &World, host: Host) -> Self {
         let opening = async {
             Self {
                 list: Node::on(&host, "list").await.unwrap(),

@@ -288,6 +288,19 @@ fn a_host_on_an_old_or_empty_directory_of_sagas_is_not_removed_without_force() {
 }
 
 #[test]
+fn sagas_whose_disk_is_not_mounted_do_not_count_as_retired() {
+    let world = World::new(12);
+    let peers = [2, 3].map(|id| world.start(config(id)));
+    let first = Machine::start(&world, Steps::Hang);
+    world.time.run(first.sagas.submit(SagaId(1), "trip", "")).unwrap();
+
+    world.lose(1, &["sagas"]);
+    let _without_the_part = world.start(config(1));
+    world.pass(12);
+    assert_has(world.time.run(peers[0].remove(NodeId(1))).unwrap_err(), "n1 has not opened it");
+}
+
+#[test]
 fn the_status_shows_failing_steps_and_a_reached_limit() {
     let world = World::new(9);
     let _peers = [2, 3].map(|id| world.start(config(id)));

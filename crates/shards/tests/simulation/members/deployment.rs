@@ -103,13 +103,15 @@ impl Deployment {
         }
         self.note(format!("n{id} starts"));
 
-        let config = if self.is_declared {
+        let mut config = if self.is_declared {
             Config::declared(NodeId(id), NO_PATH, "10.0.0.{n}:7100", 1..1 + self.replicas[&id])
         } else {
             // After the founding, the settings name every machine that may be a member.
             let last = if self.ledger.lock().last_number == 0 { id.max(3) } else { 5 };
             Config::new(NodeId(id), NO_PATH, (1..=last).map(|id| (NodeId(id), address(id))))
         };
+        // Heartbeats are most of the work of a run.
+        config.heartbeat_interval = Duration::from_millis(450);
         let program = Program {
             runtime: AnyRuntime::new(self.world.network.runtime(NodeId(id))),
             process: Arc::clone(self.processes.entry(id).or_default()),
@@ -333,7 +335,7 @@ impl Program {
                 return Err(part.to_string().into());
             }
             let is_member = status.identity.is_some() && status.hosts.contains_key(&status.node);
-            self.process.lock().is_removed = has_been_member && !is_member;
+            self.process.lock().is_removed = has_been_member && status.is_removed;
             has_been_member |= is_member;
             self.runtime.sleep(Duration::from_secs(2)).await;
         }

@@ -66,7 +66,7 @@ impl Starting {
         let node = open_catalog(&host).await?;
         let set_aside = data.join(CATALOG).join("set-aside-1");
         let is_set_aside = set_aside.exists();
-        let was_removed = is_set_aside && host.status().await.reason.as_deref() == Some(REMOVED);
+        let was_removed = is_set_aside && host.status().await.is_removed;
         if is_set_aside && !was_removed {
             // Only the catalog is rebuilt. The old partitions would still count as in sync.
             host.stop().await;
@@ -332,8 +332,6 @@ pub(crate) const CATALOG: &str = "catalog";
 
 const PARTITIONS: &str = "partitions";
 
-/// The reason that the host gives in its status.
-const REMOVED: &str = "this host was removed";
 const JOIN: &str = "start it with --join --bootstrap HOST:PORT";
 
 /// Room for the roster of the largest group.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use quorate_core::NodeId;
 
 use super::{Model, Table, explore};
-use crate::server::record::agreement::Ballot;
+use crate::server::record::agreement::{Ballot, Proposal};
 use crate::server::record::{Agreement, Answers, Record, Stage};
 
 struct Ballots {
@@ -54,7 +54,9 @@ impl Ballots {
     /// Returns a model in which host 2 begins at `stage`.
     fn new(edits: [fn(&mut Record); 2], stage: Stage) -> Self {
         let mut agreement = Agreement::default();
-        agreement.record.found(&[0, 1, 2].map(|id| (NodeId(id), String::new())).into(), true);
+        agreement
+            .record
+            .insert_founders(&[0, 1, 2].map(|id| (NodeId(id), String::new())).into(), true);
         agreement.record.hosts.entry(NodeId(2)).or_default().stage = stage;
         agreement.record.version.number = 1;
 
@@ -226,4 +228,23 @@ fn a_decision_that_only_a_new_voter_knows_survives_the_loss_of_its_proposer() {
     let past = [ballot_with(1), ballot_with(2)].concat();
     let model = Ballots::new([|it| it.finish_joining(node(2)), DECLARE[1]], Stage::Joining);
     assert_eq!(model.run(&past, [2, 2], Some(0)), 5);
+}
+
+/// The model has too few hosts for two sets of voters whose majorities do not overlap.
+#[test]
+fn an_empty_host_abstains_while_other_voters_may_have_taken_over() {
+    let record_of = |voters: &[usize], number| {
+        let mut record = Record::default();
+        record.insert_founders(&voters.iter().map(|id| (node(*id), String::new())).collect(), true);
+        record.version.number = number;
+        record
+    };
+
+    // Host 0 may have decided the proposal, and host 3 may since have made host 4 a voter.
+    let proposal = Proposal { ballot: Ballot::default(), record: record_of(&[3], 2) };
+    let record = record_of(&[0, 1, 2], 1);
+    let voter = Agreement { record, proposal: Some(proposal), ..Agreement::default() };
+    let mut empty = Agreement { abstains: true, ..Agreement::default() };
+    empty.catch_up(node(4), &[1, 2].map(|id| (node(id), voter.clone())).into());
+    assert!(empty.abstains);
 }

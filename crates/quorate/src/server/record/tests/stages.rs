@@ -179,7 +179,7 @@ fn request(record: &mut Record, node: NodeId, event: Event) {
 #[test]
 fn no_order_of_requests_and_steps_loses_work_or_leaves_a_change_unfinished() {
     let mut record = Record::default();
-    record.found(&[0, 1, 2].map(|id| (NodeId(id), String::new())).into(), true);
+    record.insert_founders(&[0, 1, 2].map(|id| (NodeId(id), String::new())).into(), true);
     let model = Stages(Table::new(record));
 
     // The rest of a state does not outlast the first round of `settle`.
@@ -202,3 +202,20 @@ const PART: &str = "part";
 
 /// The hosts that operators add and remove. Host 0 stays.
 const MOVING: [NodeId; 2] = [NodeId(1), NodeId(2)];
+
+#[test]
+fn a_survivor_stays_in_its_parts_and_returns_to_none() {
+    let survivor = NodeId(4);
+    let kept = Some(Wish::In(Role::Voter));
+    let rows = [
+        (Some(Wish::In(Role::Reader)), kept),
+        (Some(Wish::Leaving(Removal::Safe)), kept),
+        (Some(Wish::Gone), Some(Wish::Gone)),
+    ];
+    for (before, after) in rows {
+        let mut record = Record::default();
+        record.place_mut(PART, survivor).wish = before;
+        record.recover(survivor, true);
+        assert_eq!(record.wish_of(PART, survivor), after);
+    }
+}
