@@ -37,7 +37,8 @@ impl Shared {
 
     /// Returns a warning while the hosts are not those that the settings of this member declare.
     pub(crate) fn why_not_as_declared(&self) -> Option<String> {
-        let declared = self.context.declared_hosts()?;
+        let replicas = (*self.context.replicas.lock())?;
+        let declared = self.context.config.declared.as_ref()?.ids(replicas).map(NodeId).collect();
         let hosts = self.agreement().record.listed();
         (hosts.contains(&self.context.config.node) && hosts != declared).then(|| {
             format!(

@@ -160,6 +160,7 @@ fn a_removed_member_takes_no_write_after_a_restart_without_peers() {
         world.time.run(world.time.timer().sleep_until(world.time.now() + Duration::from_millis(1)));
     }
 
+    let _second = Shop::start(&world, config(2));
     world.time.run(first.carts.add_member(NodeId(3), "10.0.0.3:7100")).unwrap();
     world.pass(10);
     add(&third).unwrap();
