@@ -46,6 +46,8 @@ pub(super) struct Survey {
     pub(super) replicas: Option<u64>,
     /// The parts for which the host was started as the survivor of a recovery.
     pub(super) survivors: BTreeSet<String>,
+    /// The `active` parts that were started for a recovery, and have not been ready since.
+    pub(super) recovering: BTreeSet<String>,
 }
 
 /// Everything that this host currently knows about the cluster.
@@ -223,9 +225,11 @@ impl View {
         })
     }
 
-    /// Returns the peers that run the part `name`, if they are a majority of the hosts.
+    /// Returns the peers that run the part `name`, if they are a majority of the hosts. Peers that
+    /// wait for its recovery do not count.
     pub(super) fn running_majority(&self, name: &str) -> Option<BTreeSet<NodeId>> {
-        let running: BTreeSet<NodeId> = self.running(name).map(|(node, _)| node).collect();
+        let mut running: BTreeSet<NodeId> = self.running(name).map(|(node, _)| node).collect();
+        running.retain(|node| !self.answers[node].recovering.contains(name));
         (2 * running.len() > self.hosts.len()).then_some(running)
     }
 

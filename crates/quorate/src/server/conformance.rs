@@ -130,11 +130,12 @@ fn answers_keep_their_bytes() {
     let catalog = item(&[CATALOG.as_bytes()]);
     let plans = b"\x01\x04\x01p\x013";
     let files = [&b"\x01"[..], &item(&[&file])].concat();
-    let lists = [&files[..], plans, b"\x01\x02\x01*", &files, THREE].concat();
+    let lists = [&files[..], plans, b"\x01\x02\x01*", &files, THREE, b"\x01\x02\x01r"].concat();
     let old_data = item(&[THREE, b"\0\x01"]);
     let survey: Survey = read(&[TWO, b"\x04shop\x031,2\x01\x01", &old_data, &catalog, &lists]);
     assert!(survey.survivors.contains("*") && survey.empty == survey.active);
     assert_eq!(survey.replicas, Some(3));
+    assert!(survey.recovering.contains("r"));
     assert_eq!(survey.planned["p"], [NodeId(3)].into());
     let old_data = survey.old_data.unwrap();
     assert_eq!((old_data.identity, old_data.is_anonymous), (Some(3), true));

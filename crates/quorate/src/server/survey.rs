@@ -182,7 +182,9 @@ impl Shared {
         // Read the catalog first. In the other order, a part released in between would appear as
         // listed but not running, as if it had lost its data.
         let catalog = self.context.catalog.lock().clone();
-        let active = self.active_parts().iter().map(|part| part.active_file()).collect();
+        let active = Vec::from_iter(self.active_parts().iter().map(Part::active_file));
+        let mut recovering = BTreeSet::from_iter(active.iter().map(|part| part.name.clone()));
+        recovering.retain(|name| self.recoveries.lock().pending(name).is_some());
 
         let is_empty = |part: &Part| part.0.hold.is_held() && !part.has_data();
         let parts = self.attached().into_iter().map(|attached| attached.part);
@@ -205,6 +207,7 @@ impl Shared {
             planned: planned.collect(),
             replicas: *self.context.replicas.lock(),
             survivors: self.recoveries.lock().survivors(),
+            recovering,
         }
     }
 

@@ -5,6 +5,7 @@
 //!                             | list of at most one old data | catalog | list of PART lines
 //!                             | list of plans | list of the names of recovered parts
 //!                             | list of the PART lines of empty parts | u64 replicas or 0
+//!                             | list of the names of parts that wait for a recovery
 //! status                      u64 node | u64 identity or 0 | address or "" | list of hosts
 //!                             | list of unreachable | list of warnings | u64 refused
 //!                             | list of parts | list of the names of unopened parts
@@ -62,6 +63,7 @@ impl Wire for Survey {
         put_list(self.survivors.iter().cloned(), out);
         put_list(self.empty.iter().map(PartFile::to_string), out);
         self.replicas.unwrap_or(0).encode(out);
+        put_list(self.recovering.iter().cloned(), out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -82,6 +84,7 @@ impl Wire for Survey {
             survivors: take_list(input, take_text)?,
             empty: take_list(input, take_file)?,
             replicas: Some(u64::decode(input)?).filter(|replicas| *replicas != 0),
+            recovering: take_list(input, take_text)?,
         })
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use futures::StreamExt as _;
 
-use super::archive::{Archive, BackupName, Extent};
+use super::archive::{Archive, BackupName, Extent, is_url};
 use super::verify_backup;
 use crate::server::{Selection, Shared};
 
@@ -84,7 +84,7 @@ impl Shared {
         let place = self.context.config.backup.as_ref().ok_or_else(missing)?.to.clone();
         let work = move || match Archive::open(&place).and_then(|archive| work(&archive)) {
             // A URL may have a secret.
-            Err(error) if !place.contains("://") => {
+            Err(error) if !is_url(&place) => {
                 Err(io::Error::new(error.kind(), format!("{place}: {error}")))
             }
             outcome => outcome,

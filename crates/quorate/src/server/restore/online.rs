@@ -144,7 +144,8 @@ impl Shared {
             return Err(RESTART.to_owned());
         }
         if self.context.identity().is_some() || self.context.old_data.lock().is_some() {
-            return Err("it has data already: stop it, and move its directory away".to_owned());
+            let node = self.context.config.node;
+            return Err(format!("{node} has data already: start all hosts on empty directories"));
         }
 
         match (step, *staged) {

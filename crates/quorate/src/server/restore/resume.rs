@@ -11,6 +11,7 @@ use quorate_wal::data_dir::{DataDir, HOST_DIRECTORY, Place};
 use quorate_wal::disk::DirectoryFile;
 
 use super::{ALL_PARTS, ANEW, LOGS, LOSS, RECOVER, RECOVERING, REGROW, STATE, SURVIVOR, clear};
+use crate::server::bootstrap::Survey;
 use crate::server::catalog::parse_members;
 use crate::server::{Attached, Part, Shared};
 
@@ -76,7 +77,8 @@ impl Recoveries {
         is_first.then_some(role)
     }
 
-    fn pending(&self, name: &str) -> Option<Recovery> {
+    /// Returns the role of a part whose recovery has not been confirmed.
+    pub(crate) fn pending(&self, name: &str) -> Option<Recovery> {
         let of_all = self.wanted.get(ALL_PARTS).filter(|_| name != HOST_DIRECTORY);
         self.wanted.get(name).or(of_all).copied().filter(|_| !self.confirmed.contains(name))
     }
@@ -108,8 +110,8 @@ impl Shared {
         // The request may be older than the work of the other hosts.
         let view = self.view();
         let voters = view.own.catalog.record().voters();
-        let working =
-            view.answers.values().filter(|it| voters.contains(&it.node) && !it.active.is_empty());
+        let works = |it: &&Survey| !it.active.is_empty() && it.recovering.is_empty();
+        let working = view.answers.values().filter(works).filter(|it| voters.contains(&it.node));
         if 2 * working.count() <= voters.len() {
             let node = view.own.node;
             let recovers_parts = view.own.survivors.len() > 1;

@@ -62,6 +62,24 @@ fn a_host_that_was_added_later_survives_all_founders() {
 }
 
 #[test]
+fn hosts_that_have_run_empty_do_not_prevent_a_recovery() {
+    let world = World::new(6);
+    let _former = Movable::bootstrap(&world);
+    world.pass(3);
+    world.lose(1, &DISKS);
+    world.lose(3, &DISKS);
+    let _empty = [1, 3].map(|id| Movable::start(&world, config(id)));
+    world.pass(10);
+    for id in 1..=3 {
+        world.crash(id);
+    }
+
+    for host in &[1, 3, 2].map(|id| start_recovered(&world, config(id), 2)) {
+        host.assert_settled(&world, &[1, 2, 3], 1);
+    }
+}
+
+#[test]
 fn a_removed_founder_returns_with_or_without_its_disks() {
     for lost in [&DISKS[..], &[]] {
         let world = World::new(4);
