@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use quorate_core::NodeId;
-use quorate_replication::primary::{self, Index, LogStore, Problem};
+use quorate_replication::primary::{self, Index, LogStore, Problem, Role};
 use quorate_transport::directory::{BoxError, StartError};
 use quorate_wal::data_dir::{DataDir, OnRollback};
 
@@ -144,6 +144,9 @@ pub(super) async fn launch(
 
     running.spawn(|running| tick(running, settings.heartbeat_interval));
     let Parts { log, view, environment } = parts.try_recv().expect("a started node has a core");
+    if environment.part().is_recovering_survivor() {
+        running.spawn(|running| confirm_recovery(running, view.clone()));
+    }
     running.spawn(|_| inspect(log.clone(), environment));
     Ok(Replica {
         running,
@@ -153,6 +156,19 @@ pub(super) async fn launch(
         changing: Arc::default(),
         cursors: Arc::default(),
     })
+}
+
+/// Confirms a recovery as soon as this replica leads. It is ready only once others have joined, and
+/// a second recovery at its next start would conflict with their roles.
+async fn confirm_recovery(running: Running<Combined, Callers>, view: watch::Receiver<View>) {
+    let part = running.environment().part();
+    loop {
+        let is_primary = view.borrow().log.role == Role::Primary;
+        if is_primary && part.confirm_recovery().await.is_ok() {
+            return;
+        }
+        running.runtime().sleep(CONFIRM_INTERVAL).await;
+    }
 }
 
 async fn tick(running: Running<Combined, Callers>, interval: Duration) {
@@ -245,6 +261,9 @@ const EXTERNAL_PROTOCOL: &str = "replica-with-authority";
 
 const FORK_REMEDY: &str = "move all directories away but the one whose log is to continue, and \
                            run `quorate recover` for its node";
+
+/// Less than the addition of a member takes.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 
 const INSPECT_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -225,12 +225,13 @@ impl View {
         })
     }
 
-    /// Returns the peers that run the part `name`, if they are a majority of the hosts. Peers that
+    /// Returns the peers that run the part `name`, if they are a majority of its hosts. Peers that
     /// wait for its recovery do not count.
     pub(super) fn running_majority(&self, name: &str) -> Option<BTreeSet<NodeId>> {
         let mut running: BTreeSet<NodeId> = self.running(name).map(|(node, _)| node).collect();
         running.retain(|node| !self.answers[node].recovering.contains(name));
-        (2 * running.len() > self.hosts.len()).then_some(running)
+        let members = self.hosts.iter().filter(|node| !self.own.catalog.excludes(name, **node));
+        (2 * running.len() > members.count()).then_some(running)
     }
 
     /// Returns a peer that was started as the survivor of the part `name`.

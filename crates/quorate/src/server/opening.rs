@@ -341,7 +341,7 @@ impl Plan {
         // only founder without a peer, that it is complete. A local-first part keeps its files,
         // because it has acknowledged writes while it was held.
         if let Stored::Held(former) = stored
-            && (former != file || self.kind.names_founders)
+            && (former != file || (self.kind.names_founders && file.members.len() == 1))
             && !self.kind.is_local_first
         {
             directory.set_aside(|_| true).map_err(failed(&place))?;

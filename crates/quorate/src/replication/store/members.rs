@@ -9,7 +9,7 @@ use super::Store;
 use super::agreement::Setback;
 use super::plan::{Goal, Step};
 use crate::replication::change::{self, Change, PROBE_INTERVAL, unfinished};
-use crate::server::{PartChange, Recovery, Removal};
+use crate::server::{PartChange, Removal};
 
 impl Store {
     /// Adds a running node, and waits until it has all keys. Call it at any member, while all
@@ -152,7 +152,8 @@ impl Store {
         if matches!(advanced, Err(Setback::Contended)) {
             return advanced;
         }
-        let is_survivor = self.running.environment().part().recovery() == Some(Recovery::Survivor);
+        // The survivor refills until each member has answered or is expelled, and is then confirmed.
+        let is_survivor = self.running.environment().part().is_recovering_survivor();
         if advanced.is_err() && goal.is_expulsion && is_survivor {
             let goal = goal.clone();
             self.running

@@ -211,6 +211,13 @@ impl Part {
         self.0.recovery
     }
 
+    /// Returns whether this host is the survivor of a recovery that has not been confirmed yet.
+    #[cfg(feature = "replication")]
+    pub(crate) fn is_recovering_survivor(&self) -> bool {
+        let pending = self.shared().and_then(|host| host.recoveries.lock().pending(self.name()));
+        self.recovery() == Some(Recovery::Survivor) && pending.is_some()
+    }
+
     /// Ends the recovery of a part without peers. Call it once its consequences are durable.
     pub async fn finish_recovery(&self) -> io::Result<()> {
         let place = self.place();

@@ -27,6 +27,27 @@ fn a_survivor_continues_without_a_host_that_is_gone_for_good() {
 }
 
 #[test]
+fn a_survivor_may_restart_before_the_lost_hosts_are_back_or_removed() {
+    let world = World::new(7);
+    let _former = Movable::bootstrap(&world);
+    world.pass(3);
+    world.crash(2);
+    world.lose(1, &DISKS);
+    world.lose(3, &DISKS);
+
+    let [first, _interrupted] = [1, 2].map(|id| start_recovered(&world, config(id), 2));
+    world.pass(15);
+    assert_eq!(world.disk(2, "_host").content("host.recover").unwrap(), b"store survivor\n");
+    world.crash(2);
+
+    let second = Movable::start(&world, config(2));
+    world.pass(10);
+    world.time.run(second.host.force_remove(NodeId(3))).unwrap();
+    first.assert_settled(&world, &[1, 2], 1);
+    assert_eq!(world.disk(2, "_host").content("host.recover"), None);
+}
+
+#[test]
 fn a_survivor_continues_on_new_hosts_alone() {
     let world = World::new(2);
     let _former = Movable::bootstrap(&world);
