@@ -44,7 +44,7 @@ impl BackupSchedule {
         if self.every < Duration::from_secs(1) || self.keep == 0 {
             return Err("`every` must be at least a second, and `keep` at least 1");
         }
-        if cfg!(not(feature = "s3")) && super::archive::is_url(&self.to) {
+        if cfg!(not(feature = "s3")) && is_url(&self.to) {
             return Err("this binary was built without the feature `s3` of quorate");
         }
         Ok(())
