@@ -1,9 +1,9 @@
 //! The catalog: the identity of a cluster, its record, and the parts that have ever run in it.
 //!
 //! The list of parts lets a host tell a new part from one that has lost its data. Only the record
-//! takes a part off this list, so it needs no agreement. Each host keeps a copy of the catalog in the file
-//! `host.catalog`, and merges the copies of its peers into it. A *local* part runs separately at
-//! each host, without peers, and is listed once for each host, until that host is removed.
+//! takes a part off this list, so it needs no agreement. Each host keeps a copy of the catalog in
+//! the file `host.catalog`, and merges the copies of its peers into it. A *local* part runs
+//! separately at each host, without peers. It is listed for each host, until that host is removed.
 //!
 //! ```text
 //! quorate-catalog 2
@@ -153,8 +153,8 @@ impl Catalog {
         self.drop_retired_parts();
     }
 
-    /// Forgets the local parts of the hosts that were removed since the record `former`. Such a host
-    /// may then return on an empty directory.
+    /// Forgets the local parts of the hosts that were removed since the record `former`. Such a
+    /// host may then return on an empty directory.
     pub(super) fn drop_parts_of_removed_hosts(&mut self, former: &Record) {
         let record = &self.agreement.record;
         self.parts.retain(|key, _| !was_removed_between(key, former, record));

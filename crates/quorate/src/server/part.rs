@@ -151,8 +151,8 @@ impl Part {
         self.0.host.hosts().into_iter().filter(|node| !self.is_dropping(*node)).collect()
     }
 
-    /// Returns the incarnation of the host `node`, unless its last removal has given up data of this
-    /// part. The host then owes nothing to the directories of its earlier incarnations.
+    /// Returns the incarnation of the host `node`, unless its last removal has given up data of
+    /// this part. With an incarnation, the host may replace the directories of earlier ones.
     pub(crate) fn fresh_incarnation_of(&self, node: NodeId) -> Option<u64> {
         let catalog = self.0.host.catalog.lock();
         let entry = catalog.record().hosts.get(&node)?;

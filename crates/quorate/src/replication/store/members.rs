@@ -152,7 +152,7 @@ impl Store {
         if matches!(advanced, Err(Setback::Contended)) {
             return advanced;
         }
-        // The survivor refills until each member has answered or is expelled, and is then confirmed.
+        // A recovery is confirmed only once each member has answered, or has been expelled.
         let is_survivor = self.running.environment().part().is_recovering_survivor();
         if advanced.is_err() && goal.is_expulsion && is_survivor {
             let goal = goal.clone();

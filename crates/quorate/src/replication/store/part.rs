@@ -90,7 +90,7 @@ impl Family<leaderless::Store, Callers> for StorePart {
             Condition::Outdated => status.set_unready(Refused::Outdated.to_string()),
             Condition::NoMember => status.set_unready(Refused::NoMember.to_string()),
             Condition::Complete => {
-                status.require_majority(&Vec::from_iter(core.layout().members()))
+                status.require_majority(&Vec::from_iter(core.layout().members()));
             }
             _ => status.set_unready(Refused::Refilling.to_string()),
         }
