@@ -269,8 +269,8 @@ fn assert_released_names(status: &serde_json::Value) {
     assert_eq!(names(&status["hosts"][0]), "node status");
 
     let host = &status["hosts"][0]["status"];
-    let of_host = "address changes hosts identity losses node parts reason refused unopened \
-                   unreachable warnings";
+    let of_host = "address changes hosts identity is_removed losses node parts reason refused \
+                   unopened unreachable warnings";
     let of_part = "awaits_upgrade desired_members is_live is_ready kind members name reason \
                    summary unreachable warnings";
     assert_eq!(names(host), of_host);

@@ -159,6 +159,7 @@ async fn a_removal_from_one_part_that_could_never_end_does_not_begin() {
     let site = Site::new();
     let node = site.start_alone().await;
     site.fail("remove 1 --part main", "nothing has changed").await;
-    site.until("status", |ran| ran.code == Some(0)).await;
+    let status = format!("status --addresses {}", site.client(1));
+    site.until(&status, |ran| ran.code == Some(0)).await;
     node.stop().await;
 }
