@@ -147,7 +147,7 @@ impl Config {
         file.set("replicas", &mut declared.replicas, Value::replicas)?;
         file.set("first", &mut declared.first, Value::number)?;
 
-        if is_read && file.require(&["node"]).is_err() {
+        if is_read && !file.has_found("node") {
             let name = Value::Text(gethostname::gethostname().to_string_lossy().into_owned());
             match name.node_or_host_name() {
                 Ok(node) => self.node = node,

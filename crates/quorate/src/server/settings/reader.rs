@@ -112,6 +112,11 @@ impl Reader {
         self.set(keys[2], &mut schedule.keep, Value::count)
     }
 
+    /// Returns whether `key` has been taken from the file or from a variable.
+    pub(crate) fn has_found(&self, key: &str) -> bool {
+        self.found_keys.contains(key)
+    }
+
     /// Fails if one of `keys`, or one that TLS needs, was not set. Call `check_rest` first, because
     /// a misspelled key explains a missing one.
     pub fn require(&self, keys: &[&'static str]) -> Result<(), ConfigError> {

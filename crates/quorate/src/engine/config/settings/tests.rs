@@ -44,6 +44,14 @@ fn a_template_gives_the_peers_and_a_host_name_the_id() {
     }
 }
 
+#[cfg(feature = "tls")]
+#[test]
+fn a_given_id_beats_the_host_name_also_with_tls() {
+    let text = "node = 239\ndata = 'd'\npeers = 'db-{n}:7100'\nreplicas = 2\n\
+                [tls]\ndomain = 'db'\nauthorities = 'a'\ncertificate = 'c'\nkey = 'k'\n";
+    assert_eq!(read(text, &[]).unwrap().node, NodeId(239));
+}
+
 #[test]
 fn a_schedule_has_defaults_and_keeps_its_url() {
     let config = read(format!("{LEAST}[backup]\nto = \"s3://a/b\"\nkeep = 2"), &[]).unwrap();
