@@ -40,7 +40,7 @@ pub(crate) enum Staged {
     Committed,
 }
 
-/// What a starting host has found of a restore.
+/// The outcome of `resume_restore` at the start of a host.
 pub(crate) enum Resumed {
     /// It has just restored a backup, which has changed its catalog and its parts.
     Restored,

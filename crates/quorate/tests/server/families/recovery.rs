@@ -10,14 +10,19 @@ fn start_recovered(world: &World, config: Config, survivor: u64) -> Movable {
     Movable::start(world, config)
 }
 
-#[test]
-fn a_survivor_continues_without_a_host_that_is_gone_for_good() {
-    let world = World::new(1);
-    let _former = Movable::bootstrap(&world);
+/// Founds a cluster and stops it. Only host 2 keeps its disks.
+fn lose_all_but_the_second(world: &World) {
+    let _former = Movable::bootstrap(world);
     world.pass(3);
     world.crash(2);
     world.lose(1, &DISKS);
     world.lose(3, &DISKS);
+}
+
+#[test]
+fn a_survivor_continues_without_a_host_that_is_gone_for_good() {
+    let world = World::new(1);
+    lose_all_but_the_second(&world);
 
     let hosts = [1, 2].map(|id| start_recovered(&world, config(id), 2));
     world.pass(10);
@@ -29,11 +34,7 @@ fn a_survivor_continues_without_a_host_that_is_gone_for_good() {
 #[test]
 fn a_survivor_may_restart_before_the_lost_hosts_are_back_or_removed() {
     let world = World::new(7);
-    let _former = Movable::bootstrap(&world);
-    world.pass(3);
-    world.crash(2);
-    world.lose(1, &DISKS);
-    world.lose(3, &DISKS);
+    lose_all_but_the_second(&world);
 
     let [first, _interrupted] = [1, 2].map(|id| start_recovered(&world, config(id), 2));
     world.pass(15);
